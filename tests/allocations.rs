@@ -171,12 +171,12 @@ struct Request {
 }
 
 const REQUESTS: [Request; 6] = [
-    Request { method: "PUT", target: "/map/key", value_bytes: 100, max_blocks: 2 },
-    Request { method: "GET", target: "/map/key", value_bytes: 100, max_blocks: 2 },
-    Request { method: "PUT", target: "/map?k=key", value_bytes: 100, max_blocks: 4 },
-    Request { method: "GET", target: "/map?k=key", value_bytes: 100, max_blocks: 3 },
-    Request { method: "PUT", target: "/map/key", value_bytes: 10_000, max_blocks: 1 },
-    Request { method: "GET", target: "/map/key", value_bytes: 10_000, max_blocks: 2 },
+    Request { method: "PUT", target: "/map/key", value_bytes: 100, max_blocks: 1 },
+    Request { method: "GET", target: "/map/key", value_bytes: 100, max_blocks: 0 },
+    Request { method: "PUT", target: "/map?k=key", value_bytes: 100, max_blocks: 1 },
+    Request { method: "GET", target: "/map?k=key", value_bytes: 100, max_blocks: 0 },
+    Request { method: "PUT", target: "/map/key", value_bytes: 10_000, max_blocks: 0 },
+    Request { method: "GET", target: "/map/key", value_bytes: 10_000, max_blocks: 0 },
 ];
 
 fn check_requests() {

@@ -1,11 +1,12 @@
 //! Decides who may make a request. Checks bearer tokens, and the `Host` and `Origin` headers, which
 //! keep other web sites from reaching the sidecar through a browser (DNS rebinding, CSRF).
 
+use crate::api::decoding::parse_digits;
 use crate::api::encoding::base64;
 use crate::api::request::Head;
 use crate::api::response::Response;
 use crate::api::routes::Operation;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv6Addr, SocketAddrV6};
 
 /// What a client may do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,51 +127,102 @@ fn is_for_status_page(head: &Head<'_>) -> bool {
 /// only `Host` does, so the host must be an IP address, `localhost` or one of the `allowed_names`.
 /// If `allowed_names` is `None`, any host is allowed.
 pub fn check_origin(head: &Head<'_>, allowed_names: Option<&[String]>) -> Result<(), Response> {
-    let host = head.header("Host");
-    let host = host.as_deref();
-    if host.is_some_and(|host| host.contains(',')) {
-        return Err(Response::problem(400, "more than one Host: send it once"));
+    if let Some(host) = head.header_bytes("Host") {
+        check_host(&host, allowed_names)?;
     }
-
-    if let Some(allowed_names) = allowed_names {
-        let host_in_target = head.split_target().authority;
-        let is_foreign = |host| !is_allowed_host(host, allowed_names);
-        if host.is_some_and(is_foreign) || host_in_target.is_some_and(is_foreign) {
-            let reason =
-                "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served";
-            return Err(Response::problem(403, reason));
+    if let (Some(authority), Some(allowed_names)) = (head.parts.authority, allowed_names) {
+        if !is_allowed_host(authority.as_bytes(), allowed_names) {
+            return Err(foreign_host());
         }
     }
 
     let is_cross_site = has_header(head, "Sec-Fetch-Site", "cross-site");
-    if has_foreign_origin(head, host) || (is_cross_site && !is_link_to_status_page(head)) {
+    if has_foreign_origin(head) || (is_cross_site && !is_link_to_status_page(head)) {
         return Err(Response::problem(403, "a page of another origin must not use this server"));
     }
     Ok(())
 }
 
-/// Whether a host, with or without a port, is an IP address, `localhost` or an allowed name.
-fn is_allowed_host(host: &str, allowed_names: &[String]) -> bool {
-    let (name, port) = host.split_once(':').unwrap_or((host, ""));
-    let is_allowed_name = name.eq_ignore_ascii_case("localhost")
-        || allowed_names.iter().any(|allowed| name.eq_ignore_ascii_case(allowed));
-    let is_valid_port = port.bytes().all(|byte| byte.is_ascii_digit());
+fn check_host(host: &[u8], allowed_names: Option<&[String]>) -> Result<(), Response> {
+    if is_allowed_host(host, allowed_names.unwrap_or_default()) {
+        return Ok(());
+    }
 
-    (is_allowed_name && is_valid_port) || is_ip_address(host)
+    if host.contains(&b',') {
+        return Err(Response::problem(400, "more than one Host: send it once"));
+    }
+    if allowed_names.is_some() { Err(foreign_host()) } else { Ok(()) }
 }
 
-fn is_ip_address(host: &str) -> bool {
+fn foreign_host() -> Response {
+    let reason =
+        "foreign Host: only addresses, localhost and the names in ALLOWED_HOSTS are served";
+    Response::problem(403, reason)
+}
+
+/// Whether a host, with or without a port, is an IP address, `localhost` or an allowed name.
+fn is_allowed_host(host: &[u8], allowed_names: &[String]) -> bool {
+    is_ipv4_address(host)
+        || is_allowed_name(host, allowed_names)
+        || std::str::from_utf8(host).is_ok_and(is_ipv6_address)
+}
+
+fn is_allowed_name(host: &[u8], allowed_names: &[String]) -> bool {
+    has_name(host, b"localhost") || allowed_names.iter().any(|name| has_name(host, name.as_bytes()))
+}
+
+#[inline]
+fn has_name(host: &[u8], name: &[u8]) -> bool {
+    let (sent, port) = match host.split_at_checked(name.len()) {
+        Some((sent, port @ [] | [b':', port @ ..])) => (sent, port),
+        _ => return false,
+    };
+
+    // Nearly all clients send the usual case, which is quicker to compare.
+    let is_same = sent == name || sent.eq_ignore_ascii_case(name);
+    is_same && port.iter().all(u8::is_ascii_digit)
+}
+
+/// Accepts what `SocketAddrV4` or `Ipv4Addr` would parse, in a third of their instructions.
+fn is_ipv4_address(host: &[u8]) -> bool {
+    let mut rest = strip_octet(host);
+    for _ in 0..3 {
+        rest = rest.and_then(|rest| rest.strip_prefix(b".")).and_then(strip_octet);
+    }
+
+    match rest {
+        Some([]) => true,
+        Some([b':', port @ ..]) => parse_digits(port, 10).is_some_and(|port| port <= 0xffff),
+        _ => false,
+    }
+}
+
+/// Removes a number from 0 to 255 (`dec-octet` in RFC 3986, section 3.2.2).
+fn strip_octet(text: &[u8]) -> Option<&[u8]> {
+    match text {
+        [b'2', b'5', b'0'..=b'5', rest @ ..]
+        | [b'2', b'0'..=b'4', b'0'..=b'9', rest @ ..]
+        | [b'1', b'0'..=b'9', b'0'..=b'9', rest @ ..]
+        | [b'1'..=b'9', b'0'..=b'9', rest @ ..]
+        | [b'0'..=b'9', rest @ ..] => Some(rest),
+        _ => None,
+    }
+}
+
+fn is_ipv6_address(host: &str) -> bool {
     // An IPv6 address is bracketed even without a port.
-    let in_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    host.parse::<SocketAddr>().is_ok() || in_brackets.unwrap_or(host).parse::<IpAddr>().is_ok()
+    match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+        Some(in_brackets) => in_brackets.parse::<IpAddr>().is_ok(),
+        None => host.parse::<SocketAddrV6>().is_ok() || host.parse::<Ipv6Addr>().is_ok(),
+    }
 }
 
 /// Whether the request has an `Origin` that names anything but its own `Host`.
-fn has_foreign_origin(head: &Head<'_>, host: Option<&str>) -> bool {
+fn has_foreign_origin(head: &Head<'_>) -> bool {
     let Some(origin) = head.header("Origin") else { return false };
 
-    match (origin.split_once("://"), host) {
-        (Some((_scheme, origin_host)), Some(host)) => !origin_host.eq_ignore_ascii_case(host),
+    match (origin.split_once("://"), head.header("Host")) {
+        (Some((_scheme, origin_host)), Some(host)) => !origin_host.eq_ignore_ascii_case(&host),
         _ => true,
     }
 }
@@ -184,25 +236,39 @@ fn is_link_to_status_page(head: &Head<'_>) -> bool {
         && has_header(head, "Sec-Fetch-Dest", "document")
 }
 
+#[inline(always)]
 fn has_header(head: &Head<'_>, name: &'static str, value: &str) -> bool {
-    head.header(name).as_deref() == Some(value)
+    head.header_bytes(name).as_deref() == Some(value.as_bytes())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::borrow::Cow;
+    use httparse::Header;
+    use proptest::prelude::*;
+    use std::net::SocketAddr;
 
     fn origin_status(target: &str, headers: &[(&str, &str)]) -> u16 {
-        let header = |name: &'static str| {
-            let found = headers.iter().filter(|(found, _)| found.eq_ignore_ascii_case(name));
-            let values: Vec<&str> = found.map(|(_, value)| *value).collect();
-            (!values.is_empty()).then(|| values.join(",").into())
-        };
+        let fields: Vec<_> =
+            headers.iter().map(|&(name, value)| Header { name, value: value.as_bytes() }).collect();
 
-        let head = Head { method: "GET", target, header: &header };
+        let head = Head::new("GET", target, &fields);
         check_origin(&head, Some(&["map.example".to_owned()]))
             .map_or_else(|refusal| refusal.status, |()| 200)
+    }
+
+    proptest! {
+        #![proptest_config(crate::fixed_seed(20_000))]
+
+        #[test]
+        fn a_host_is_an_address_if_std_says_so(
+            host in r"\[?(([0-2]?[0-6]?[0-9]?\.){2,4}[0-2]?[0-9]{0,2}|[0-9f]?:?:[0-9f]?)\]?(:[+0]?6?[0-9]{0,4})?"
+        ) {
+            let in_brackets = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
+            let is_address = host.parse::<SocketAddr>().is_ok()
+                || in_brackets.unwrap_or(&host).parse::<IpAddr>().is_ok();
+            prop_assert_eq!(is_allowed_host(host.as_bytes(), &[]), is_address);
+        }
     }
 
     #[test]
@@ -315,11 +381,9 @@ mod tests {
     const TOKENS: [&str; 2] = ["0123456789abcdef", "another token of it"];
 
     fn token_status(target: &str, authorization: Option<&str>) -> u16 {
-        let header = |name: &'static str| {
-            if name == "Authorization" { authorization.map(Cow::Borrowed) } else { None }
-        };
+        let field = authorization.map(|it| Header { name: "Authorization", value: it.as_bytes() });
 
-        let head = Head { method: "GET", target, header: &header };
+        let head = Head::new("GET", target, field.as_slice());
         let tokens = TOKENS.map(String::from);
         let check = |credential: Credential| credential.rights(&tokens, &[]).map(drop);
         let checked = Credential::of(&head).and_then(|it| it.map_or(Ok(()), check));

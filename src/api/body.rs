@@ -53,6 +53,7 @@ impl BodyWriter {
         self.counted
     }
 
+    #[inline]
     pub fn push_bytes(&mut self, bytes: &[u8]) {
         match &mut self.buffer {
             Some(buffer) => buffer.extend_from_slice(bytes),

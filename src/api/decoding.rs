@@ -5,6 +5,7 @@
 //! In a path, `+` is a plus sign.
 
 use crate::api::response::Response;
+use memchr::{memchr, memchr2};
 use std::borrow::Cow;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -15,14 +16,36 @@ enum PlusSign {
 
 /// The name and value of each field, still encoded.
 pub fn split_fields(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    text.split('&')
-        .filter(|field| !field.is_empty())
-        .map(|field| field.split_once('=').unwrap_or((field, "")))
+    let mut rest = text;
+    std::iter::from_fn(move || {
+        while !rest.is_empty() {
+            let (field, after_field) = split_at_first(rest, b'&');
+            rest = after_field;
+            if !field.is_empty() {
+                return Some(split_at_first(field, b'='));
+            }
+        }
+        None
+    })
+}
+
+/// What comes before and after an ASCII `delimiter`. Without one, all of the text comes before.
+/// `str::split_once` takes three times as long.
+pub fn split_at_first(text: &str, delimiter: u8) -> (&str, &str) {
+    match memchr(delimiter, text.as_bytes()) {
+        Some(index) => (&text[..index], &text[index + 1..]),
+        None => (text, ""),
+    }
 }
 
 /// Decodes a part of a path.
 pub fn decode_path(text: &str) -> Result<Cow<'_, str>, Response> {
     decode_text(text, PlusSign::Literal)
+}
+
+/// Whether decoding would change a name, a value, or any of those in a query.
+pub fn is_encoded_field(text: &str) -> bool {
+    memchr2(b'%', b'+', text.as_bytes()).is_some()
 }
 
 /// Decodes the name or value of a field.
@@ -35,14 +58,32 @@ pub fn decode_binary_field(text: &str) -> Result<Vec<u8>, Response> {
     decode_bytes(text, PlusSign::MeansSpace)
 }
 
+/// Parses a number that consists of digits only. `str::parse` would also accept a sign.
+#[inline]
+pub fn parse_digits(digits: &[u8], radix: u32) -> Option<usize> {
+    if digits.is_empty() {
+        return None;
+    }
+
+    let mut number: usize = 0;
+    for &digit in digits {
+        let value = char::from(digit).to_digit(radix)?;
+        number = number.checked_mul(radix as usize)?.checked_add(value as usize)?;
+    }
+    Some(number)
+}
+
 /// Tools on Windows begin a file with a byte order mark.
 pub fn without_byte_order_mark(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
 fn decode_text(text: &str, plus_sign: PlusSign) -> Result<Cow<'_, str>, Response> {
-    let may_be_encoded = text.bytes().any(|byte| matches!(byte, b'%' | b'+'));
-    if !may_be_encoded {
+    let is_encoded = match plus_sign {
+        PlusSign::Literal => memchr(b'%', text.as_bytes()).is_some(),
+        PlusSign::MeansSpace => is_encoded_field(text),
+    };
+    if !is_encoded {
         return Ok(Cow::Borrowed(text));
     }
 

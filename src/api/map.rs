@@ -50,12 +50,19 @@ pub fn get(
     let write = |out: &mut BodyWriter| representation.write(out, found, names, now_ms);
     let body = body::build(body::measure(&write), allocate, &write)?;
 
-    let mut response = Response::ok(representation.media_type(), body);
-    if let Some(entry) = single_entry {
-        add_metadata(&mut response, entry, now_ms);
-        response.has_tombstone = entry.is_default() && store.entry(&keys[0]).is_some();
-    }
-    Ok(response)
+    let media_type = representation.media_type();
+    let Some(entry) = single_entry else { return Ok(Response::ok(media_type, body)) };
+
+    let is_default = entry.is_default();
+    Ok(Response {
+        etag: Some(ETag::Version(entry.version)),
+        ttl_ms: entry.value_expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms)),
+        modified_ms: (!is_default).then(|| entry.version.ms()),
+        written_by: (!is_default).then(|| entry.version.node()),
+        is_default,
+        has_tombstone: is_default && store.entry(&keys[0]).is_some(),
+        ..Response::ok(media_type, body)
+    })
 }
 
 fn find<'a>(store: &'a Store, key: &'a str, wall_ms: u64) -> Option<KeyState<'a>> {
@@ -76,18 +83,6 @@ fn find_several<'a>(
         found.dedup_by_key(|item| item.key);
     }
     found
-}
-
-fn add_metadata(response: &mut Response, entry: &Entry, now_ms: u64) {
-    response.etag = Some(ETag::Version(entry.version));
-    response.ttl_ms = entry.value_expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms));
-
-    if entry.is_default() {
-        response.is_default = true;
-    } else {
-        response.modified_ms = Some(entry.version.ms());
-        response.written_by = Some(entry.version.node());
-    }
 }
 
 /// Gives a raw value the first of `media_types` that its content fits: JSON, plain text or bytes.

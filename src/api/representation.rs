@@ -43,13 +43,22 @@ impl Representation {
         names: &PodNames,
         now_ms: u64,
     ) {
-        if !self.is_object() {
-            for item in items {
-                self.write_item(out, item, names, now_ms);
-            }
-            return;
+        if self.is_object() {
+            return self.write_object(out, items, names, now_ms);
         }
 
+        for item in items {
+            self.write_item(out, item, names, now_ms);
+        }
+    }
+
+    fn write_object(
+        self,
+        out: &mut BodyWriter,
+        items: &[KeyState<'_>],
+        names: &PodNames,
+        now_ms: u64,
+    ) {
         out.push_str("{");
         for (index, item) in items.iter().enumerate() {
             if index > 0 {
@@ -68,20 +77,13 @@ impl Representation {
         separator.len() + measure(&|out| self.write_item(out, item, names, earliest_ms))
     }
 
+    #[inline(always)]
     fn write_item(self, out: &mut BodyWriter, item: &KeyState<'_>, names: &PodNames, now_ms: u64) {
-        if self.is_object() {
-            json::string(out, item.key);
-            out.push_str(":");
-        }
-
         match self {
             Self::Value => out.push_bytes(item.value().unwrap_or_default()),
             Self::Pairs => write_pair(out, item),
-            Self::Json => match item.value() {
-                Some(value) => json::value(out, value),
-                None => out.push_str("null"),
-            },
-            Self::JsonWithMetadata => item.write_json_object(out, names, now_ms),
+            Self::Json => item.write_json_member(out),
+            Self::JsonWithMetadata => item.write_json_member_with_metadata(out, names, now_ms),
             Self::Lines => item.write_json_line(out, names, now_ms),
         }
     }
@@ -134,9 +136,20 @@ impl<'a> KeyState<'a> {
         out.push_str("}\n");
     }
 
-    /// Writes `{"value":…,"version":…}`, without the key.
-    fn write_json_object(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
-        out.push_str("{");
+    /// Writes `"KEY":VALUE`.
+    fn write_json_member(&self, out: &mut dyn Sink) {
+        json::string(out, self.key);
+        out.push_str(":");
+        match self.value() {
+            Some(value) => json::value(out, value),
+            None => out.push_str("null"),
+        }
+    }
+
+    /// Writes `"KEY":{"value":…,"version":…}`.
+    fn write_json_member_with_metadata(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
+        json::string(out, self.key);
+        out.push_str(":{");
         self.write_value_and_metadata(out, names, now_ms);
         out.push_str("}");
     }

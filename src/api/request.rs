@@ -1,11 +1,13 @@
 //! Reads the parts of a request's head: the target, the headers, and the query parameters, such as
 //! `k=KEY&wait=30s`. Each part is validated when it is read.
 
-use crate::api::decoding::{decode_field, split_fields};
+use crate::api::decoding::{decode_field, is_encoded_field, split_at_first, split_fields};
+use crate::api::keys::Keys;
 use crate::api::preconditions::Preconditions;
 use crate::api::response::Response;
 use crate::core::duration::parse_duration;
 use crate::core::wire::MAX_KEY_BYTES;
+use httparse::Header;
 use std::borrow::Cow;
 use std::fmt::Display;
 use std::ops::RangeInclusive;
@@ -21,11 +23,15 @@ pub struct Head<'a> {
     pub method: &'a str,
     /// The request target as it was sent, such as `/map?k=a%2Fb`.
     pub target: &'a str,
-    /// Looks up a header by its name. Repeated headers are joined with commas.
-    pub header: &'a dyn Fn(&'static str) -> Option<Cow<'a, str>>,
+    pub(crate) parts: TargetParts<'a>,
+    fields: &'a [Header<'a>],
+    /// A Bloom filter of the fields' names. Most of the dozen headers that a request is asked for
+    /// are absent, and the filter shows that without a search.
+    name_filter: u64,
 }
 
 /// The parts of a request target, still percent-encoded.
+#[derive(Clone, Copy)]
 pub(crate) struct TargetParts<'a> {
     /// Only a target in absolute form, such as `http://localhost/map`, has an authority
     /// (RFC 9112, section 3.2.2).
@@ -35,8 +41,23 @@ pub(crate) struct TargetParts<'a> {
 }
 
 impl<'a> Head<'a> {
+    #[inline]
+    pub fn new(method: &'a str, target: &'a str, fields: &'a [Header<'a>]) -> Self {
+        let name_filter = fields.iter().fold(0, |bits, field| bits | filter_bits(field.name));
+        Self { method, target, parts: TargetParts::of(target), fields, name_filter }
+    }
+
+    /// The values of all fields with this name, joined by commas.
+    #[inline(always)]
+    pub(crate) fn header_bytes(&self, name: &'static str) -> Option<Cow<'a, [u8]>> {
+        let may_be_present = self.name_filter & filter_bits(name) == filter_bits(name);
+        if may_be_present { join_values(self.fields, name) } else { None }
+    }
+
+    /// The same as text.
+    #[inline(always)]
     pub(crate) fn header(&self, name: &'static str) -> Option<Cow<'a, str>> {
-        (self.header)(name)
+        self.header_bytes(name).map(into_text)
     }
 
     pub(crate) fn is_get_or_head(&self) -> bool {
@@ -52,6 +73,9 @@ impl<'a> Head<'a> {
     pub(crate) fn etag_preconditions(&self) -> Result<Preconditions, Response> {
         let if_match = self.header("If-Match");
         let if_none_match = self.header("If-None-Match");
+        if if_match.is_none() && if_none_match.is_none() {
+            return Ok(Preconditions::default());
+        }
 
         Preconditions::parse(if_match.as_deref(), if_none_match.as_deref()).ok_or_else(|| {
             let reason = "If-Match and If-None-Match must be * or a comma-separated list of quoted \
@@ -82,24 +106,66 @@ impl<'a> Head<'a> {
         const COPIES: usize = 3;
         const OVERHEAD_PER_KEY: usize = 80;
 
-        let header_bytes = |name| self.header(name).map_or(0, |value| value.len());
-        let text_bytes =
-            self.target.len() + header_bytes("If-Match") + header_bytes("If-None-Match");
-        let further_keys = self.target.bytes().filter(|byte| *byte == b'&').count();
-        COPIES * text_bytes + OVERHEAD_PER_KEY * further_keys
+        let tag_bytes = self.header_bytes("If-Match").map_or(0, |list| list.len())
+            + self.header_bytes("If-None-Match").map_or(0, |list| list.len());
+        let further_keys = self.parts.query.bytes().filter(|byte| *byte == b'&').count();
+        COPIES * (self.target.len() + tag_bytes) + OVERHEAD_PER_KEY * further_keys
     }
+}
 
-    pub(crate) fn split_target(&self) -> TargetParts<'a> {
-        let (before_query, query) = self.target.split_once('?').unwrap_or((self.target, ""));
+/// One bit for the length, and one for the first letter in any case.
+#[inline]
+fn filter_bits(name: &str) -> u64 {
+    let initial = name.bytes().next().unwrap_or_default();
+    (1 << (name.len() % 32)) | (1 << (32 + initial % 32))
+}
+
+fn join_values<'a>(fields: &[Header<'a>], name: &str) -> Option<Cow<'a, [u8]>> {
+    let mut joined: Option<Cow<'a, [u8]>> = None;
+    for field in fields {
+        if is_same_name(field.name, name) {
+            match &mut joined {
+                Some(earlier) => append_value(earlier.to_mut(), field.value),
+                None => joined = Some(field.value.into()),
+            }
+        }
+    }
+    joined
+}
+
+/// Ignoring one bit ignores the case. That is exact, since `wanted` has only letters and dashes, and
+/// a dash without that bit is a carriage return, which no name contains.
+fn is_same_name(sent: &str, wanted: &str) -> bool {
+    const CASE_BIT: u8 = b'a' ^ b'A';
+    let is_same = |(sent, wanted): (u8, u8)| sent | CASE_BIT == wanted | CASE_BIT;
+    sent.len() == wanted.len() && sent.bytes().zip(wanted.bytes()).all(is_same)
+}
+
+fn append_value(list: &mut Vec<u8>, value: &[u8]) {
+    list.push(b',');
+    list.extend_from_slice(value);
+}
+
+/// Bytes above 0x7F are opaque (RFC 9110, section 5.5), so invalid UTF-8 is no error.
+fn into_text(value: Cow<'_, [u8]>) -> Cow<'_, str> {
+    match value {
+        Cow::Borrowed(bytes) => String::from_utf8_lossy(bytes),
+        Cow::Owned(bytes) => String::from_utf8_lossy(&bytes).into_owned().into(),
+    }
+}
+
+impl<'a> TargetParts<'a> {
+    fn of(target: &'a str) -> Self {
+        let (before_query, query) = split_at_first(target, b'?');
         let Some(after_scheme) = strip_http_scheme(before_query) else {
-            return TargetParts { authority: None, path: before_query, query };
+            return Self { authority: None, path: before_query, query };
         };
 
         let (authority, path) = match after_scheme.find('/') {
             Some(slash) => after_scheme.split_at(slash),
             None => (after_scheme, "/"),
         };
-        TargetParts { authority: Some(authority), path, query }
+        Self { authority: Some(authority), path, query }
     }
 }
 
@@ -114,31 +180,44 @@ fn strip_http_scheme(url: &str) -> Option<&str> {
 /// Every lookup scans the text, because a parsed list could take 24 times as much memory.
 pub struct Parameters<'a> {
     query: &'a str,
+    /// Whether any name or value needs decoding.
+    is_encoded: bool,
     /// How many parameters have not been read yet.
     unread: usize,
+    /// Becomes the first key that the route takes.
+    key_buffer: String,
 }
 
 impl<'a> Parameters<'a> {
     /// Checks that all names and values can be decoded.
-    pub fn parse(query: &'a str) -> Result<Self, Response> {
+    pub fn parse(query: &'a str, key_buffer: String) -> Result<Self, Response> {
+        let is_encoded = !query.is_empty() && is_encoded_field(query);
+
         let mut unread = 0;
         for (name, value) in split_fields(query) {
-            decode_field(name)?;
-            decode_field(value)?;
+            if is_encoded {
+                decode_field(name)?;
+                decode_field(value)?;
+            }
             unread += 1;
         }
-        Ok(Self { query, unread })
+        Ok(Self { query, is_encoded, unread, key_buffer })
+    }
+
+    /// Checks the length of a key, and copies the key out of the head.
+    pub fn own_key(&mut self, key: &str, max_bytes: usize) -> Result<String, Response> {
+        check_key_length(key, max_bytes)?;
+
+        let mut owned = std::mem::take(&mut self.key_buffer);
+        key.clone_into(&mut owned);
+        Ok(owned)
     }
 
     /// Checks the values of all `k` parameters, and returns the first `max_collected` of them.
-    pub fn keys(
-        &mut self,
-        max_key_bytes: usize,
-        max_collected: usize,
-    ) -> Result<Vec<String>, Response> {
-        let mut keys = Vec::new();
-        for encoded in self.encoded_values("k") {
-            let key = checked_key(decode_field(encoded)?, max_key_bytes)?;
+    pub fn keys(&mut self, max_key_bytes: usize, max_collected: usize) -> Result<Keys, Response> {
+        let mut keys = Keys::default();
+        for value in self.values("k") {
+            let key = self.own_key(&value, max_key_bytes)?;
             self.unread -= 1;
             if keys.len() < max_collected {
                 keys.push(key);
@@ -148,7 +227,7 @@ impl<'a> Parameters<'a> {
     }
 
     /// The keys that a GET or DELETE names in its `k` parameters.
-    pub fn named_keys(&mut self, head: &Head<'_>) -> Result<Vec<String>, Response> {
+    pub fn named_keys(&mut self, head: &Head<'_>) -> Result<Keys, Response> {
         let allows_several = head.target.len() <= MAX_KEYS_TARGET_BYTES;
 
         // If only one key is allowed, collecting two is enough to notice that there are too many.
@@ -166,14 +245,14 @@ impl<'a> Parameters<'a> {
             return Ok(None);
         }
 
-        let mut values = self.encoded_values(name);
+        let mut values = self.values(name);
         let Some(value) = values.next() else { return Ok(None) };
         if values.next().is_some() {
             return Err(invalid(format_args!("{name} is given more than once")));
         }
 
         self.unread -= 1;
-        decode_field(value).map(Some)
+        Ok(Some(value))
     }
 
     /// A boolean that defaults to `false`. Case is ignored, since Python and .NET write `True`.
@@ -216,11 +295,20 @@ impl<'a> Parameters<'a> {
         if self.unread == 0 { Ok(()) } else { Err(invalid(usage)) }
     }
 
-    fn encoded_values(&self, wanted: &'static str) -> impl Iterator<Item = &'a str> + use<'a> {
-        split_fields(self.query)
-            .filter(move |(name, _)| decode_field(name).is_ok_and(|name| name == wanted))
-            .map(|(_, value)| value)
+    /// The decoded values of the parameters with this name.
+    fn values(&self, wanted: &'static str) -> impl Iterator<Item = Cow<'a, str>> + use<'a> {
+        let is_encoded = self.is_encoded;
+        let decode =
+            move |text| if is_encoded { decode_checked(text) } else { Cow::Borrowed(text) };
+
+        let fields = split_fields(self.query);
+        fields.filter(move |(name, _)| decode(name) == wanted).map(move |(_, value)| decode(value))
     }
+}
+
+/// For a name or value that [`Parameters::parse`] has decoded before.
+fn decode_checked(text: &str) -> Cow<'_, str> {
+    decode_field(text).unwrap_or_default()
 }
 
 /// The 422 for a request that is well-formed, but whose parameters or body make no sense.
@@ -228,18 +316,23 @@ pub fn invalid(reason: impl Display) -> Response {
     Response::problem(422, reason)
 }
 
+pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Response> {
+    check_key_length(&key, max_bytes)?;
+    Ok(key.into_owned())
+}
+
 /// Refuses a key longer than `max_bytes`, which is the configured limit for a write and the
 /// protocol's limit for anything else.
-pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Response> {
-    let length = key.len();
-    if length <= max_bytes {
-        return Ok(key.into_owned());
-    }
+#[inline]
+fn check_key_length(key: &str, max_bytes: usize) -> Result<(), Response> {
+    if key.len() <= max_bytes { Ok(()) } else { Err(key_too_long(key.len(), max_bytes)) }
+}
 
+fn key_too_long(length: usize, max_bytes: usize) -> Response {
     // The setting is named only if raising it would help.
     let setting = if max_bytes < MAX_KEY_BYTES { " (MAX_KEY_BYTES)" } else { "" };
     let reason = format!("the key has {length} bytes; the limit is {max_bytes}{setting}");
-    Err(Response::problem(400, reason))
+    Response::problem(400, reason)
 }
 
 pub fn target_too_long(max_bytes: usize) -> Response {

@@ -8,6 +8,7 @@ use crate::api::accept::{
     acceptable_labels, negotiate_text_format, preferred, prefers_json, text_format_or_plain,
 };
 use crate::api::decoding::decode_path;
+use crate::api::keys::Keys;
 use crate::api::listing::{Listing, parse_separator};
 use crate::api::pairs::PairsFormat;
 use crate::api::position::Position;
@@ -39,6 +40,9 @@ pub const MAX_REPLICAS: usize = 1_000;
 /// How long a write waits for replicas if the request has no `wait`.
 pub const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
 
+/// A larger buffer is not used again, since a request with a short key might hold it while it waits.
+const MAX_KEY_BUFFER_BYTES: usize = 128;
+
 /// The route of the OpenFeature Remote Evaluation Protocol.
 const FLAGS_ROUTE: &str = "ofrep/v1/evaluate/flags";
 
@@ -62,7 +66,7 @@ pub enum Operation {
     StatusPage(View),
     /// Read these keys, in this order.
     Get {
-        keys: Vec<String>,
+        keys: Keys,
         representation: Representation,
         preconditions: Preconditions,
         /// The media types that the value may be labelled with, best first. Empty if raw bytes
@@ -92,7 +96,7 @@ pub enum Operation {
     /// Write all keys and values of the body.
     PutForm { format: PairsFormat, ttl_ms: Option<u64>, replicas: Option<Replicas> },
     /// Delete these keys.
-    Delete { keys: Vec<String>, preconditions: Preconditions, replicas: Option<Replicas> },
+    Delete { keys: Keys, preconditions: Preconditions, replicas: Option<Replicas> },
     /// Delete all keys that have a prefix.
     DeletePrefix { prefix: String, format: TextFormat, replicas: Option<Replicas> },
     /// List keys without their values.
@@ -145,6 +149,20 @@ impl Operation {
         }
     }
 
+    /// Takes the key out of a finished operation, as the buffer for the next call of [`parse`].
+    pub(crate) fn take_key_buffer(&mut self) -> String {
+        match self {
+            Self::Put { key, .. }
+            | Self::Get { keys: Keys::One(key), .. }
+            | Self::Delete { keys: Keys::One(key), .. }
+                if key.capacity() <= MAX_KEY_BUFFER_BYTES =>
+            {
+                std::mem::take(key)
+            }
+            _ => String::new(),
+        }
+    }
+
     /// Whether this is a read whose body depends on `Accept`.
     pub(crate) fn is_negotiated(&self) -> bool {
         matches!(
@@ -171,12 +189,14 @@ pub struct Replicas {
 ///
 /// `max_key_bytes` applies to writes only. A peer with a higher limit may have written longer keys,
 /// and those must remain readable and deletable.
-pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Routed {
+///
+/// `key_buffer` may be empty. With that of an earlier operation, a key needs no allocation.
+pub fn parse(head: &Head<'_>, max_key_bytes: usize, key_buffer: String) -> Routed {
     if head.target.len() > MAX_TARGET_BYTES {
         return Err(target_too_long(MAX_TARGET_BYTES));
     }
 
-    let TargetParts { path, query, .. } = head.split_target();
+    let TargetParts { path, query, .. } = head.parts;
     if !path.starts_with('/') {
         return Err(no_such_path());
     }
@@ -184,7 +204,7 @@ pub fn parse(head: &Head<'_>, max_key_bytes: usize) -> Routed {
     // Like k8s-gossipcar, ignore extra slashes around a route, and any parameters of `/stats`.
     let path = path.trim_start_matches('/');
     let route = path.trim_end_matches('/');
-    let parameters = Parameters::parse(if route == "stats" { "" } else { query })?;
+    let parameters = Parameters::parse(if route == "stats" { "" } else { query }, key_buffer)?;
 
     if let Some(encoded_key) = path.strip_prefix("map/").filter(|key| !key.is_empty()) {
         return route_key_in_path(head, encoded_key, parameters, max_key_bytes);
@@ -213,11 +233,11 @@ fn route_map(head: &Head<'_>, parameters: Parameters<'_>, max_key_bytes: usize) 
 fn route_key_in_path(
     head: &Head<'_>,
     encoded_key: &str,
-    parameters: Parameters<'_>,
+    mut parameters: Parameters<'_>,
     max_written_key_bytes: usize,
 ) -> Routed {
     let max_bytes = if head.method == "PUT" { max_written_key_bytes } else { MAX_KEY_BYTES };
-    let key = checked_key(decode_path(encoded_key)?, max_bytes)?;
+    let key = parameters.own_key(&decode_path(encoded_key)?, max_bytes)?;
 
     match head.method {
         "GET" | "HEAD" => get_key(head, key, parameters),
@@ -312,17 +332,18 @@ fn put_key(head: &Head<'_>, key: String, mut parameters: Parameters<'_>) -> Rout
 fn put_map(head: &Head<'_>, mut parameters: Parameters<'_>, max_key_bytes: usize) -> Routed {
     // A PUT takes one key. Collecting two is enough to notice that there are too many.
     let max_collected = 2;
-    let mut keys = parameters.keys(max_key_bytes, max_collected)?;
+    let keys = parameters.keys(max_key_bytes, max_collected)?;
     let ttl_ms = parameters.duration_ms("ttl", 1..=MAX_TTL_MS)?;
     let replicas = replicas(&mut parameters)?;
     parameters.refuse_unread(
         "PUT /map takes only the parameters k, ttl, replicas and wait: PUT /map?k=KEY&ttl=30s",
     )?;
 
-    if keys.len() > 1 {
-        return Err(invalid("more than one k: a PUT writes one key"));
-    }
-    let key = keys.pop().ok_or_else(|| invalid("no key: PUT /map?k=KEY"))?;
+    let key = match keys {
+        Keys::None => return Err(invalid("no key: PUT /map?k=KEY")),
+        Keys::One(key) => key,
+        Keys::Several(_) => return Err(invalid("more than one k: a PUT writes one key")),
+    };
 
     refuse_content_range(head)?;
     refuse_content_encoding(head)?;
@@ -354,7 +375,7 @@ fn delete_key(head: &Head<'_>, key: String, mut parameters: Parameters<'_>) -> R
     )?;
 
     let preconditions = head.all_preconditions()?;
-    Ok(Operation::Delete { keys: vec![key], preconditions, replicas })
+    Ok(Operation::Delete { keys: Keys::One(key), preconditions, replicas })
 }
 
 /// `DELETE /map`, with either keys or a prefix.
@@ -459,7 +480,7 @@ fn get_key(head: &Head<'_>, key: String, mut parameters: Parameters<'_>) -> Rout
     let labels = acceptable_labels(&head.accept())?;
     let preconditions = head.all_preconditions()?;
     let representation = Representation::Value;
-    Ok(Operation::Get { keys: vec![key], representation, preconditions, labels, wait_ms })
+    Ok(Operation::Get { keys: Keys::One(key), representation, preconditions, labels, wait_ms })
 }
 
 /// `GET /map`, with either keys or a prefix.
@@ -479,7 +500,7 @@ fn get_map(head: &Head<'_>, mut parameters: Parameters<'_>) -> Routed {
 }
 
 /// `GET /map?k=A&k=B`. As in k8s-gossipcar, unknown parameters are ignored.
-fn get_named_keys(head: &Head<'_>, keys: Vec<String>, mut parameters: Parameters<'_>) -> Routed {
+fn get_named_keys(head: &Head<'_>, keys: Keys, mut parameters: Parameters<'_>) -> Routed {
     let is_single = keys.len() == 1;
     let preconditions =
         if is_single { head.all_preconditions()? } else { head.etag_preconditions()? };
@@ -588,7 +609,7 @@ fn get_page(parameters: &mut Parameters<'_>) -> Routed {
 
 fn get_raw_value(key: Cow<'_, str>, labels: Vec<&'static str>) -> Routed {
     Ok(Operation::Get {
-        keys: vec![checked_key(key, MAX_KEY_BYTES)?],
+        keys: Keys::One(checked_key(key, MAX_KEY_BYTES)?),
         representation: Representation::Value,
         preconditions: Preconditions::default(),
         labels,

@@ -16,7 +16,7 @@ pub struct Histogram {
 impl Histogram {
     /// Counts a value. The `bounds` ascend, and are the same in every call.
     pub fn record(&mut self, value: u64, bounds: &[u64]) {
-        let bucket = bounds.partition_point(|&bound| bound < value);
+        let bucket = bounds.iter().take_while(|&&bound| bound < value).count();
         self.counts[bucket] += 1;
         self.sum = self.sum.saturating_add(value);
     }

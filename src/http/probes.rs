@@ -153,7 +153,7 @@ fn route(node: &Node, head: &Head<'_>, serves_metrics: bool) -> Response {
         return response;
     }
 
-    let path = head.split_target().path;
+    let path = head.parts.path;
     match path {
         "/metrics" if serves_metrics => reports::metrics(node),
         "/problems" => list_problems(node, head),
@@ -168,7 +168,7 @@ fn route(node: &Node, head: &Head<'_>, serves_metrics: bool) -> Response {
 fn list_problems(node: &Node, head: &Head<'_>) -> Response {
     // Any limit will do: it applies only to keys that are written, and this request writes none.
     let max_key_bytes = 0;
-    match api::parse(head, max_key_bytes) {
+    match api::parse(head, max_key_bytes, String::new()) {
         Ok(Operation::Problems { format }) => reports::problems(node, format),
         Ok(_) => reports::problems(node, TextFormat::Plain),
         Err(refusal) => refusal,

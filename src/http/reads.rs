@@ -93,7 +93,7 @@ impl<'r> ReadHandler<'r> {
         let is_raw = keys.len() == 1 && !representation.is_object();
         let max_bytes = if is_raw { usize::MAX } else { node.config.max_response_bytes() };
 
-        let response = self.read(blocking, &|reader| {
+        let read_once: ReadOnce<'_, 'r> = &|reader| {
             let StoreForKeys { store, may_lack_key } = lock_for_keys(node, keys);
             reader.changes = store.changes.count();
             if may_lack_key {
@@ -103,18 +103,20 @@ impl<'r> ReadHandler<'r> {
             let allocate =
                 &mut |bytes| if bytes <= max_bytes { reader.try_allocate(bytes) } else { None };
             let names = node.pod_names();
-            let result =
-                api::get(&store, keys, representation, preconditions, &names, allocate, wall_ms());
-            match result {
-                Err(NeedsMemory { bytes }) if bytes > max_bytes => Ok(too_large(bytes, max_bytes)),
-                _ => Ok(result?),
-            }
-        })?;
+            let wall_ms = store.noted_wall_ms();
+            api::get(&store, keys, representation, preconditions, &names, allocate, wall_ms)
+                .or_else(|NeedsMemory { bytes }| {
+                    if bytes > max_bytes {
+                        return Ok(too_large(bytes, max_bytes));
+                    }
+                    Err(ReadAgain::WithMemory { bytes })
+                })
+        };
 
         if labels.is_empty() {
-            return Ok(response);
+            return self.read(blocking, read_once);
         }
-        Ok(api::with_fitting_media_type(response, labels))
+        Ok(api::with_fitting_media_type(self.read(blocking, read_once)?, labels))
     }
 
     /// Lists the keys that have a prefix.
@@ -250,31 +252,39 @@ impl<'r> ReadHandler<'r> {
         })
     }
 
-    /// Reads until the response has its memory. A blocking query then pauses, unless the response
-    /// is new to the client or the time is up.
+    /// Reads until the response has its memory.
     fn read(
         &mut self,
         blocking: Option<Blocking<'_>>,
         read_once: ReadOnce<'_, 'r>,
     ) -> Result<Response, Interrupt> {
-        let response = loop {
-            match read_once(self) {
-                Ok(response) => break response,
+        loop {
+            let result = read_once(self);
+            if let (Ok(response), Some(blocking)) = (&result, &blocking) {
+                self.pause_unless_new(response, blocking)?;
+            }
+
+            match result {
+                Ok(response) => return Ok(response),
                 Err(ReadAgain::After(pause)) => return Err(pause.into()),
                 Err(ReadAgain::WithMemory { bytes }) => {
                     self.turn.allow(|| bytes > SHORT_READ_BYTES)?;
                     self.connection.response_memory().reserve(bytes)?;
                 }
             }
-        };
+        }
+    }
 
-        let Some(Blocking { topic, preconditions, wait_ms }) = blocking else {
-            return Ok(response);
-        };
+    /// Pauses a blocking query, unless the response is new to the client or the time is up.
+    fn pause_unless_new(
+        &mut self,
+        response: &Response,
+        &Blocking { topic, preconditions, wait_ms }: &Blocking<'_>,
+    ) -> Result<(), Interrupt> {
         let RequestWait { watch, operation_bytes, .. } = self.wait;
         let may_wait = watch.as_deref().map_or(wait_ms > 0, Watch::has_time_left);
         if !response.keeps_query_waiting(preconditions) || !may_wait {
-            return Ok(response);
+            return Ok(());
         }
 
         self.connection.forbid_body("a blocking query")?;
@@ -284,7 +294,7 @@ impl<'r> ReadHandler<'r> {
             None => {
                 let Some(permit) = self.node.memory.admit_blocked_request(*operation_bytes) else {
                     let reason = "too many blocked requests: try again later";
-                    return Ok(Response::problem(503, reason));
+                    return Err(Response::problem(503, reason).into());
                 };
                 let session = self.connection.session();
                 let watched = Watched::Changes(topic());

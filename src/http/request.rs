@@ -30,7 +30,6 @@ pub struct Request {
     pub logged_client: Option<LoggedClient>,
     /// The label of the request in the metrics.
     kind: RequestKind,
-    began: Instant,
 }
 
 /// What the handler keeps while a request waits for a change or for replicas.
@@ -50,51 +49,58 @@ pub enum PendingWrite {
     Deletion(Deletion),
 }
 
+/// Returns the memory that the operation for a head takes. Pauses if that is much, and is not free.
+pub fn reserve_for_operation(
+    head: &Head<'_>,
+    reservation: &mut RequestReservation,
+) -> Result<usize, Pause> {
+    let bytes = head.operation_bytes();
+    if bytes > SMALL_OPERATION_BYTES {
+        let may_keep_body = matches!(head.method, "PUT" | "POST");
+        let in_all = if may_keep_body { UNKNOWN_BYTES } else { bytes };
+        reservation.take(Need { now: bytes, in_all })?;
+    }
+    Ok(bytes)
+}
+
 impl Request {
-    /// Routes a head. Pauses if the operation is large and the memory for it is not free.
+    /// Routes a head.
     pub fn from_head(
         node: &Node,
         head: &Head<'_>,
         transport: Transport,
-        reservation: &mut RequestReservation,
-    ) -> Result<Self, Pause> {
-        let bytes = head.operation_bytes();
-        if bytes > SMALL_OPERATION_BYTES {
-            let may_keep_body = matches!(head.method, "PUT" | "POST");
-            let in_all = if may_keep_body { UNKNOWN_BYTES } else { bytes };
-            reservation.take(Need { now: bytes, in_all })?;
-        }
-
+        operation_bytes: usize,
+        key_buffer: String,
+    ) -> Self {
         let mut credential = None;
-        let routed = route(node, head, transport, &mut credential);
-        let mut request = Self::new(routed, credential, bytes);
+        let routed = route(node, head, transport, key_buffer, &mut credential);
 
         let prefixes = &node.config.logged_prefixes;
-        if request
-            .routed
-            .as_ref()
-            .is_ok_and(|operation| LoggedClient::is_needed(prefixes, operation))
-        {
-            request.logged_client =
-                Some(LoggedClient::new(node, head, request.credential.as_ref()));
-        }
-        Ok(request)
+        let is_logged =
+            routed.as_ref().is_ok_and(|operation| LoggedClient::is_needed(prefixes, operation));
+        let logged_client = is_logged.then(|| LoggedClient::new(node, head, credential.as_ref()));
+        Self::new(routed, credential, logged_client, operation_bytes)
     }
 
     /// A request for which only the refusal remains to be sent.
     pub fn refused(refusal: Response) -> Self {
-        Self::new(Err(refusal), None, 0)
+        Self::new(Err(refusal), None, None, 0)
     }
 
-    fn new(routed: Routed, credential: Option<Credential>, operation_bytes: usize) -> Self {
+    #[inline]
+    fn new(
+        routed: Routed,
+        credential: Option<Credential>,
+        logged_client: Option<LoggedClient>,
+        operation_bytes: usize,
+    ) -> Self {
         Self {
             kind: routed.as_ref().map_or(RequestKind::Unknown, RequestKind::of),
             upload: upload_for(&routed),
             routed,
             wait: RequestWait { operation_bytes, watch: None, write: None },
             credential,
-            logged_client: None,
-            began: Instant::now(),
+            logged_client,
         }
     }
 
@@ -141,12 +147,12 @@ impl Request {
         Box::new(std::mem::replace(self, Self::refused(Response::default())))
     }
 
-    pub fn record_metrics(&self, node: &Node, status: u16) {
+    pub fn record_metrics(&self, node: &Node, status: u16, began: Instant) {
         node.metrics.count(if status < 400 { Counter::GoodHttp } else { Counter::BadHttp });
 
         // The latency of a request that has waited for an event says nothing about this node.
         if self.wait.watch.is_none() {
-            node.metrics.record_request(self.kind, status, self.began.elapsed());
+            node.metrics.record_request(self.kind, status, began.elapsed());
         }
     }
 }
@@ -156,6 +162,7 @@ fn route(
     node: &Node,
     head: &Head<'_>,
     transport: Transport,
+    key_buffer: String,
     credential: &mut Option<Credential>,
 ) -> Routed {
     let allowed_hosts = match transport {
@@ -170,10 +177,10 @@ fn route(
     }
     let rights = match credential {
         Some(credential) => node.secrets.rights_of(credential)?,
-        None => return api::parse(head, node.config.max_key_bytes),
+        None => return api::parse(head, node.config.max_key_bytes, key_buffer),
     };
 
-    let operation = api::parse(head, node.config.max_key_bytes)?;
+    let operation = api::parse(head, node.config.max_key_bytes, key_buffer)?;
     rights.check(&operation)?;
     Ok(operation)
 }

@@ -6,14 +6,15 @@
 use crate::api::Response;
 use crate::http::connection::{Buffers, HttpConnection, INPUT_BYTES, Unsent};
 use crate::http::feed_sender::FeedSender;
-use crate::http::handler::{self, Handled, Server};
+use crate::http::handler::{self, Server};
 use crate::http::pause::{Interrupt, Pause, Turn};
 use crate::http::reports;
-use crate::http::request::Request;
+use crate::http::request::{Request, reserve_for_operation};
 use crate::http::watch::Watch;
 use crate::node::memory::ConnectionPlace;
 use crate::node::{Accepted, Counter, Memory, Node, SessionId};
 use crate::sys::sync::Counted;
+use std::mem::{replace, swap, take};
 use std::time::Instant;
 
 /// Leaves 64 KiB for headers beside the longest target.
@@ -33,6 +34,10 @@ pub struct HttpSession {
     _counts: [Counted; 2],
     /// That of the current run.
     turn: Turn,
+    /// When the head of the current request was complete.
+    request_began: Instant,
+    /// The worker's buffer for a key, during a run.
+    key_buffer: String,
 }
 
 enum RequestState {
@@ -64,6 +69,8 @@ impl HttpSession {
             place: connections.place(id),
             _counts: counts,
             turn: Turn::Short,
+            request_began: Instant::now(),
+            key_buffer: String::new(),
         }
     }
 
@@ -77,7 +84,9 @@ impl HttpSession {
         }
 
         self.connection.borrow_buffers(buffers);
+        swap(&mut self.key_buffer, &mut buffers.key);
         let pause = self.advance(server);
+        swap(&mut self.key_buffer, &mut buffers.key);
         self.connection.return_buffers(buffers);
 
         let has_client_closed = self.connection.has_client_closed();
@@ -89,7 +98,7 @@ impl HttpSession {
 
     fn advance(&mut self, server: &Server) -> Option<Pause> {
         for _ in 0..MAX_STATES_AT_ONCE {
-            let next = match std::mem::replace(&mut self.state, RequestState::ReadingHead) {
+            let next = match replace(&mut self.state, RequestState::ReadingHead) {
                 RequestState::Unadmitted => self.seek_admission(&server.node),
                 RequestState::ReadingHead => self.read_head(server),
                 RequestState::ReadingBody(mut request) => self.read_body(server, &mut request),
@@ -140,9 +149,14 @@ impl HttpSession {
         // The request stays in this variable, since it is too large to be moved for nothing.
         let mut request = None;
         let read = self.connection.read_head(node, MAX_HEAD_BYTES, &mut |head, reservation| {
-            request = Some(Request::from_head(node, head, transport, reservation)?);
+            let operation_bytes = reserve_for_operation(head, reservation)?;
+            let key_buffer = take(&mut self.key_buffer);
+            request = Some(Request::from_head(node, head, transport, operation_bytes, key_buffer));
             Ok(())
         });
+
+        // The connection has just read the clock, for the last bytes or after the last response.
+        self.request_began = self.connection.silent_since();
 
         match (read, &mut request) {
             (Ok(()), Some(request)) => {
@@ -171,17 +185,35 @@ impl HttpSession {
     }
 
     fn handle(&mut self, server: &Server, request: &mut Request) -> NextState {
-        match handler::handle(server, &mut self.connection, request, self.turn) {
-            Handled::Response(ref mut response) => self.respond(&server.node, request, response),
-            Handled::Feed(feed) => NextState::Continue(RequestState::SendingFeed(feed)),
-            Handled::Paused(pause) => {
-                NextState::Pause(RequestState::Handling(request.take()), pause)
+        let node = &server.node;
+        match handler::begin_feed(node, &mut self.connection, request) {
+            Some(Ok(feed)) => return NextState::Continue(RequestState::SendingFeed(feed)),
+            Some(Err(ref mut refusal)) => return self.respond(node, request, refusal),
+            None => {}
+        }
+
+        match &mut handler::handle(server, &mut self.connection, request, self.turn) {
+            Ok(response) | Err(Interrupt::Refused(response)) => {
+                self.respond(node, request, response)
+            }
+            Err(Interrupt::Paused(pause)) => {
+                NextState::Pause(RequestState::Handling(request.take()), *pause)
             }
         }
     }
 
-    fn respond(&mut self, node: &Node, request: &Request, response: &mut Response) -> NextState {
-        request.record_metrics(node, response.status);
+    fn respond(
+        &mut self,
+        node: &Node,
+        request: &mut Request,
+        response: &mut Response,
+    ) -> NextState {
+        if let Ok(operation) = &mut request.routed {
+            response.is_negotiated = operation.is_negotiated();
+            self.key_buffer = operation.take_key_buffer();
+        }
+
+        request.record_metrics(node, response.status, self.request_began);
         self.connection.set_response(node, response);
         NextState::Continue(RequestState::SendingResponse)
     }

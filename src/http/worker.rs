@@ -92,9 +92,10 @@ impl Worker {
     pub fn run_once(&mut self) {
         self.wait_for_events();
         let now = Instant::now();
+        let slice_ends = now + TIME_SLICE;
 
         self.fire_timers(now);
-        self.run_runnable(now);
+        self.run_runnable(slice_ends);
 
         if self.make_room_at.is_some_and(|time| time <= now) {
             self.make_room();
@@ -104,7 +105,7 @@ impl Worker {
         if self.poller.take_wake_up() {
             self.take_pending_work();
         }
-        self.run_runnable(now);
+        self.run_runnable(slice_ends);
         self.run_backlog();
 
         if self.acceptor.is_postponed() || self.server.node.memory.connections.is_over_limit() {
@@ -115,7 +116,10 @@ impl Worker {
     fn wait_for_events(&mut self) {
         let timeout = if self.runnable.is_empty() && self.backlog.is_empty() {
             let first_timer = self.timers.first().map(|&(time, _)| time);
-            let due = [first_timer, self.make_room_at].into_iter().flatten().min();
+            let due = match (first_timer, self.make_room_at) {
+                (Some(timer), Some(room)) => Some(timer.min(room)),
+                (timer, room) => timer.or(room),
+            };
             due.map(|due| due.saturating_duration_since(Instant::now()))
         } else {
             Some(Duration::ZERO)
@@ -167,9 +171,11 @@ impl Worker {
     }
 
     /// Runs each session that is runnable. Once the worker is busy, their turns are short.
-    fn run_runnable(&mut self, slice_began: Instant) {
+    fn run_runnable(&mut self, slice_ends: Instant) {
         for index in 0..self.runnable.len() {
-            let is_busy = !self.backlog.is_empty() || slice_began.elapsed() >= TIME_SLICE;
+            // Mostly only one session is runnable, and the clock need not be read again.
+            let is_slice_over = index > 0 && Instant::now() >= slice_ends;
+            let is_busy = is_slice_over || !self.backlog.is_empty();
             self.run_session(self.runnable[index], if is_busy { Turn::Short } else { Turn::Long });
         }
         self.runnable.clear();

@@ -9,6 +9,7 @@ use crate::node::Memory;
 use crate::node::memory::{CLIENT_BUFFER_BYTES, Need, RequestReservation, UNKNOWN_BYTES};
 use crate::sys::socket_buffers::fix_receive_buffer;
 use crate::sys::sync::Permit;
+use memchr::memchr;
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, recv};
 use socket2::Socket;
@@ -148,6 +149,7 @@ impl Input {
     }
 
     /// The unconsumed bytes, lent together with the reservation that pays for parsing them.
+    #[inline]
     pub fn unconsumed(&mut self) -> (&mut [u8], &mut RequestReservation) {
         (&mut self.buffer[self.start..self.end], &mut self.reservation)
     }
@@ -164,22 +166,23 @@ impl Input {
 
     /// Buffers the line that begins at `from`. Returns the offset after its CRLF, or fails if that
     /// would exceed `limit`.
+    #[inline(always)]
     pub fn buffer_line(&mut self, from: usize, limit: usize) -> Result<usize, InputError> {
         let mut scanned = from;
-        loop {
-            let buffered = &self.buffer[self.start..self.end.min(self.start + limit)];
-            if let Some(index) = buffered[scanned..].iter().position(|byte| *byte == b'\n') {
-                let line_feed = scanned + index;
-                let has_cr = buffered[from..line_feed].last() == Some(&b'\r');
-                return if has_cr { Ok(line_feed + 1) } else { Err(InputError::Malformed) };
+        while scanned < limit {
+            if scanned == self.buffered() {
+                self.buffer_more()?;
             }
 
-            scanned = buffered.len();
-            if scanned == limit {
-                return Err(InputError::TooLong);
+            let buffered = &self.buffer[self.start..self.end.min(self.start + limit)];
+            if let Some(index) = memchr(b'\n', &buffered[scanned..]) {
+                let line_feed = scanned + index;
+                let has_cr = line_feed > from && buffered[line_feed - 1] == b'\r';
+                return if has_cr { Ok(line_feed + 1) } else { Err(InputError::Malformed) };
             }
-            self.buffer_more()?;
+            scanned = buffered.len();
         }
+        Err(InputError::TooLong)
     }
 
     /// Buffers the lines from `from` up to an empty one, which has to end within `limit`.
@@ -189,7 +192,7 @@ impl Input {
         limit: usize,
     ) -> Result<BufferedFields, InputError> {
         let mut line_start = from;
-        for count in 0..=MAX_FIELDS {
+        for count in 0..MAX_FIELDS + 1 {
             let end = self.buffer_line(line_start, limit)?;
             let is_empty_line = end == line_start + CRLF.len();
             if is_empty_line {
@@ -303,7 +306,7 @@ impl Input {
     /// Takes the `spare` buffer, unless this input has kept one.
     pub fn borrow_buffer(&mut self, spare: &mut Vec<u8>) {
         if self.buffer.is_empty() {
-            self.buffer = std::mem::take(spare);
+            std::mem::swap(&mut self.buffer, spare);
         }
     }
 

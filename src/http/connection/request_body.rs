@@ -4,8 +4,9 @@
 //! Reading can pause at any byte, to wait for the client or for memory, and continues later.
 
 use super::input::{CRLF, Input, InputError};
-use super::request_head::{Framing, bad_request, parse_digits};
+use super::request_head::{Framing, bad_request};
 use crate::api::Response;
+use crate::api::decoding::parse_digits;
 use crate::http::pause::{Interrupt, Pause};
 use crate::node::Node;
 use crate::node::memory::{Need, RequestReservation};

@@ -4,11 +4,12 @@
 //! ends, even if httparse would accept it.
 
 use super::input::{CRLF, Input, InputError, MAX_FIELDS};
+use crate::api::decoding::parse_digits;
 use crate::api::{Head, Response};
 use crate::http::pause::{Interrupt, Pause};
 use crate::node::memory::RequestReservation;
-use httparse::{EMPTY_HEADER, Error, Header, Status};
-use std::borrow::Cow;
+use httparse::{Error, Header, Status};
+use std::mem::MaybeUninit;
 use std::ops::Range;
 
 /// Up to this many header fields are parsed without allocating.
@@ -121,8 +122,7 @@ impl TransferRules {
         let framing = framing(head)?;
         let awaits_continue = awaits_continue(head, version)?;
 
-        let asks_to_close =
-            (head.header)("Connection").is_some_and(|list| has_item(&list, "close"));
+        let asks_to_close = head.header("Connection").is_some_and(|list| has_item(&list, "close"));
         let persistence = if asks_to_close || version == HttpVersion::Http10 {
             Persistence::Close
         } else {
@@ -141,13 +141,13 @@ fn parse(
     reservation: &mut RequestReservation,
     visit: HeadVisitor<'_>,
 ) -> Result<TransferRules, Interrupt> {
-    let fields: &mut [Header<'_>] = if field_count <= INLINE_FIELDS {
-        &mut [EMPTY_HEADER; INLINE_FIELDS]
+    let fields: &mut [MaybeUninit<Header<'_>>] = if field_count <= INLINE_FIELDS {
+        &mut [MaybeUninit::uninit(); INLINE_FIELDS]
     } else {
-        &mut vec![EMPTY_HEADER; field_count]
+        &mut vec![MaybeUninit::uninit(); field_count]
     };
-    let mut request = httparse::Request::new(fields);
-    let status = request.parse(bytes);
+    let mut request = httparse::Request::new(&mut []);
+    let status = request.parse_with_uninit_headers(bytes, fields);
 
     // httparse fills in method, target and version as it goes, which shows where it has failed.
     let (method, target) = match (status, request.method, request.path) {
@@ -161,7 +161,7 @@ fn parse(
     let minor_version = request.version;
     let version = if minor_version == Some(1) { HttpVersion::Http11 } else { HttpVersion::Http10 };
 
-    let head = Head { method, target, header: &|name| field_value(request.headers, name) };
+    let head = Head::new(method, target, request.headers);
     let rules = TransferRules::of(&head, version)?;
     visit(&head, reservation)?;
     Ok(rules)
@@ -170,45 +170,35 @@ fn parse(
 /// Checks the version at the end of a request line. A later minor version is to be served as 1.1
 /// (RFC 9110, section 2.5), and is rewritten because httparse would reject it.
 fn normalize_version(line: &mut [u8]) -> Result<(), Response> {
-    let last_word = line.rsplit_mut(|byte| *byte == b' ').next().unwrap_or_default();
-    let [b'H', b'T', b'T', b'P', b'/', version @ ..] = last_word else {
-        return Err(bad_request(BAD_REQUEST_LINE));
-    };
-    let [b'1', b'.', minor @ b'0'..=b'9', b'\r', b'\n'] = version else {
-        return Err(Response::problem(505, "unsupported HTTP version: use HTTP/1.1"));
-    };
-
-    if *minor > b'1' {
-        *minor = b'1';
+    match line.split_last_chunk_mut() {
+        Some((
+            [] | [.., b' '],
+            [b'H', b'T', b'T', b'P', b'/', b'1', b'.', minor, b'\r', b'\n'],
+        )) if minor.is_ascii_digit() => {
+            *minor = b'1'.min(*minor);
+            Ok(())
+        }
+        _ => Err(refuse_version(line)),
     }
-    Ok(())
 }
 
-/// The values of all fields with this name, joined by commas. Bytes above 0x7F are opaque (RFC
-/// 9110, section 5.5), so invalid UTF-8 is no error.
-fn field_value<'a>(fields: &[Header<'a>], name: &str) -> Option<Cow<'a, str>> {
-    let mut combined: Option<Cow<'a, str>> = None;
-    for field in fields {
-        if field.name.len() == name.len() && field.name.eq_ignore_ascii_case(name) {
-            let value = String::from_utf8_lossy(field.value);
-            combined = Some(match combined {
-                Some(earlier) => earlier + "," + value,
-                None => value,
-            });
-        }
+fn refuse_version(line: &[u8]) -> Response {
+    let last_word = line.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+    if last_word.starts_with(b"HTTP/") {
+        return Response::problem(505, "unsupported HTTP version: use HTTP/1.1");
     }
-    combined
+    bad_request(BAD_REQUEST_LINE)
 }
 
 /// Follows RFC 9112, section 6.3. A repeated field is refused too: its joined value has a comma.
 fn framing(head: &Head<'_>) -> Result<Framing, Response> {
-    match ((head.header)("Transfer-Encoding"), (head.header)("Content-Length")) {
+    match (head.header_bytes("Transfer-Encoding"), head.header_bytes("Content-Length")) {
         (None, None) => Ok(Framing::NO_BODY),
-        (None, Some(digits)) => match parse_digits(digits.as_bytes(), 10) {
+        (None, Some(digits)) => match parse_digits(&digits, 10) {
             Some(length) => Ok(Framing::Length(length)),
             None => Err(bad_request("Content-Length must be a single number")),
         },
-        (Some(coding), None) if coding.eq_ignore_ascii_case("chunked") => Ok(Framing::Chunked),
+        (Some(coding), None) if coding.eq_ignore_ascii_case(b"chunked") => Ok(Framing::Chunked),
         _ => Err(bad_request("Transfer-Encoding must be chunked, once, without Content-Length")),
     }
 }
@@ -219,7 +209,7 @@ fn awaits_continue(head: &Head<'_>, version: HttpVersion) -> Result<bool, Respon
         return Ok(false);
     }
 
-    match (head.header)("Expect") {
+    match head.header("Expect") {
         None => Ok(false),
         Some(list) if has_item(&list, "100-continue") => Ok(true),
         Some(_) => Err(Response::problem(417, "Expect supports only 100-continue")),
@@ -229,20 +219,6 @@ fn awaits_continue(head: &Head<'_>, version: HttpVersion) -> Result<bool, Respon
 /// Whether a comma-separated list has this item, in any case.
 fn has_item(list: &str, wanted: &str) -> bool {
     list.split(',').any(|item| item.trim_ascii().eq_ignore_ascii_case(wanted))
-}
-
-/// Parses a number that consists of digits only. `str::parse` would also accept a sign.
-pub fn parse_digits(digits: &[u8], radix: u32) -> Option<usize> {
-    if digits.is_empty() {
-        return None;
-    }
-
-    let mut number: usize = 0;
-    for &digit in digits {
-        let value = char::from(digit).to_digit(radix)?;
-        number = number.checked_mul(radix as usize)?.checked_add(value as usize)?;
-    }
-    Some(number)
 }
 
 pub fn bad_request(reason: &str) -> Response {

@@ -157,10 +157,15 @@ impl Ticket {
 
     pub fn leave_queue(&mut self) {
         if self.waiter.take().is_some() {
-            lock(&self.queue.line).waiters.retain(|waiter| waiter.session != self.session);
-            self.queue.length.fetch_sub(1, SeqCst);
-            self.queue.note_release();
+            self.remove_from_line();
         }
+    }
+
+    #[cold]
+    fn remove_from_line(&self) {
+        lock(&self.queue.line).waiters.retain(|waiter| waiter.session != self.session);
+        self.queue.length.fetch_sub(1, SeqCst);
+        self.queue.note_release();
     }
 
     /// Call this after giving back what was acquired.
