@@ -290,8 +290,9 @@ fn route(node: &Mutex<Node>, request: &mut Request) -> Result<(u16, Vec<u8>), Pr
     }
 
     // Ignoring a condition would overwrite a value that the client meant to keep.
-    if has_header(request, "If-Match") || has_header(request, "If-None-Match") {
-        return Err((422, "If-Match and If-None-Match are not supported; the sidecar has them"));
+    let conditions = ["If-Match", "If-None-Match", "If-Unmodified-Since"];
+    if conditions.into_iter().any(|name| has_header(request, name)) {
+        return Err((422, "conditional requests are not supported; the sidecar has them"));
     }
 
     let fields = query.split('&').filter(|field| !field.is_empty());

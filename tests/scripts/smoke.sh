@@ -43,8 +43,8 @@ same "$(status 1 '/map?k=x') $(status 1 /nothing)" '404 404' "a refused write st
 
 # The sidecar has conditional requests. The example must not pretend to.
 if $is_minimal; then
-    refusal=$'If-Match and If-None-Match are not supported; the sidecar has them\n422'
-    for condition in 'If-Match: "another-version"' 'If-None-Match: *' 'if-none-match: *'; do
+    refusal=$'conditional requests are not supported; the sidecar has them\n422'
+    for condition in 'If-Match: "another-version"' 'If-None-Match: *' 'if-unmodified-since: Thu, 01 Jan 1970 00:00:00 GMT'; do
         request=(--header "$condition" --write-out '%{http_code}' "${url[1]}/map?k=a")
         same "$(fetch "${request[@]}")" "$refusal" "a GET with $condition is refused"
         same "$(fetch --request PUT --data overwritten "${request[@]}")" "$refusal" "a PUT with $condition is refused"
