@@ -258,7 +258,9 @@ fn the_shells_complete_commands_options_and_keys() {
     assert_eq!(complete(&node, "gossip-sidecar get flags/o"), "flags/old\\ shop\n");
 
     // The script knows every command and option that the help lists.
-    let help = stdout(&run(&["--help"], &[])) + &stdout(&run(&["help", "mirror"], &[]));
+    let mirror_help = stdout(&run(&["help", "mirror"], &[]));
+    let (_, mirror_options) = mirror_help.split_once("Options:").expect("`mirror` has options");
+    let help = stdout(&run(&["--help"], &[])) + mirror_options;
     let script = fs::read_to_string(COMPLETION_SCRIPT).expect("it is a file of the project");
     for line in help.lines().filter_map(|line| line.strip_prefix("  ")) {
         let word = line.split(' ').next().unwrap_or_default();
