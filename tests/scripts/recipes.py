@@ -177,7 +177,7 @@ def check_logins(group):
     def logged_in():
         return [logins["is_logged_in"](client, 7) for client in clients]
 
-    renew()
+    logins["log_in"](second, 7, "alice")
     same("log-ins: all pods know the session", logged_in(), [True] * 3)
 
     logins["log_out"](first, 7)
