@@ -139,6 +139,7 @@ impl Input {
     }
 
     /// When reads begin to fail.
+    #[inline]
     pub fn late_at(&self) -> Instant {
         self.deadline.min(self.silent_since + IDLE_TIMEOUT)
     }

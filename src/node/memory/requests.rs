@@ -185,6 +185,7 @@ impl RequestReservation {
     }
 
     /// Gives up the memory, and the place in the queue.
+    #[inline]
     pub fn release(&mut self) {
         self.ticket.leave_queue();
         self.rate = None;
