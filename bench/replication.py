@@ -126,9 +126,9 @@ def offer(rate, windows, ip):
 
 def simulated(options):
     """Runs this checkout's core on a virtual clock, whichever binary was given."""
-    runs = {25: 100, 100: 100, 1_000: 5, 10_000: 1}
+    runs = {25: 100, 100: 100, 1_000: 5, 3_000: 1}
     for conditions, arguments, sizes in [
-            ("healthy", "", [100, 1_000, 10_000]),
+            ("healthy", "", [100, 1_000, 3_000]),
             ("10 % dead addresses", "--dead 0.1", [100, 1_000]),
             ("30 % of exchanges fail", "--fail 0.3", [100, 1_000]),
             ("100 ms one way", "--one-way-ms 100", [25]),
