@@ -230,6 +230,32 @@ fn a_pod_whose_peer_cannot_read_its_files_is_degraded_until_the_volume_answers()
 }
 
 #[test]
+fn a_pod_that_has_fetched_the_map_does_not_inherit_from_files_that_it_reads_late() {
+    let mut simulator = Simulator::new(Settings { nodes: 1, ..settings(1, false) });
+    simulator.break_dns();
+    let mut disks = simulator.attach_disks();
+    simulator.put(0, "key", b"value");
+    simulator.run_with_disks(&mut disks, MINUTE_US, |_| {});
+    assert!(simulator.nodes[0].degraded_cause().is_some());
+
+    simulator.power_off(0, &mut disks[0]);
+    simulator.repair_dns();
+    simulator.unlist(0);
+    simulator.run_for(2 * MINUTE_US);
+
+    // The peer's map is empty, so the files are still restored after it has been fetched.
+    let peer = simulator.join();
+    simulator.run_for(2 * MINUTE_US);
+    assert!(simulator.nodes[peer].has_map());
+    let stalled = simulator.start_with_hanging_volume(0, &mut disks);
+    time_to_ready_us(&mut simulator, stalled, MINUTE_US).expect("the peer has the map");
+
+    simulator.load(stalled, &mut disks[stalled]);
+    assert!(simulator.nodes[stalled].has_value("key"));
+    assert!(simulator.nodes[stalled].has_map());
+}
+
+#[test]
 fn a_job_that_reaches_only_the_new_pod_does_not_end_its_wait_for_the_old_one() {
     for role in [Role::Guest, Role::Job] {
         let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });

@@ -53,6 +53,7 @@ degraded "a peer's unread files are compared" gossip/degraded.rs ' && !has_unrea
 degraded "a pod with unread files is sent the map in vain" exchange/mod.rs 'self.say_full(0);' ''
 degraded "a restart ends it" disk/mark.rs '(Self::Degraded, format!("doubted {until_ms}\n"))' '(Self::Degraded, format!("{until_ms}\n"))'
 degraded "a file keeps it for ever" disk/mark.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
+degraded "files that are read late take the map away" gossip/lifecycle.rs 'if !self.has_map() {' 'if !self.has_map() || true {'
 degraded "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
 degraded "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
 degraded "a backup is advised after a restore" gossip/lifecycle.rs 'self.loaded == Loaded::Snapshot || has_inherited_map' 'has_inherited_map'
