@@ -208,7 +208,7 @@ impl Simulator {
     /// Merges the records and answers the sender. Returns whether any are to be passed on.
     fn merge_parcel(&mut self, parcel: &Parcel) -> bool {
         let node = parcel.to;
-        let identity = self.identity(node);
+        let identity = self.identity_for_news(node);
         let mut reader = NewsReader::new(parcel.sender);
         let mut summary = Summary::default();
         let mut has_to_pass_on = false;
