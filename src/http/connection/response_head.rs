@@ -93,10 +93,10 @@ fn encode_status_line(head: &mut HeadBuffer, status: u16) {
 }
 
 fn encode_general_fields(head: &mut HeadBuffer, response: &Response, now_s: u64) {
+    encode_field(head, b"Date: ", &http_date(now_s));
+
     // Without `nosniff` another site could load a value such as `visitors=42` as a script.
-    head.push(b"Date: ");
-    head.push(&http_date(now_s));
-    head.push(b"\r\nX-Content-Type-Options: nosniff\r\n");
+    head.push(b"X-Content-Type-Options: nosniff\r\n");
 
     if let Some(content_type) = response.content_type {
         encode_field(head, b"Content-Type: ", content_type.as_bytes());
@@ -150,7 +150,7 @@ fn encode_map_fields(head: &mut HeadBuffer, response: &Response, author_pod: Opt
     if let Some(version) = response.deletion {
         let time = UNIX_EPOCH + Duration::from_millis(version.ms());
         write!(head, "Deleted-At: {}\r\n", humantime::format_rfc3339_millis(time));
-        write!(head, "Deleted-By: {:08x}\r\n", version.node());
+        encode_field(head, b"Deleted-By: ", &node_id(version.node()));
         if let Some(pod) = author_pod {
             write!(head, "Deleted-By-Pod: {pod}\r\n");
         }
