@@ -1,7 +1,7 @@
 //! Which acknowledged writes must survive. One may be lost only together with all processes that
 //! had it.
 
-use super::key::Key;
+use super::key::{Key, loses};
 use crate::history::{Fate, History, Kind, Micros, Operation, ProcessId, Span};
 use std::ops::RangeInclusive;
 
@@ -31,11 +31,22 @@ fn shows(key: &Key, read: &Operation, write: &Operation) -> bool {
         return read.value == write.value;
     }
 
-    // A missing value proves a deletion only if the same process had a value before.
-    let had_a_value = |earlier: &&Operation| {
-        earlier.process() == read.process() && earlier.ended < read.began && earlier.value.is_some()
-    };
-    read.value.is_none() && read.began > write.began && key.reads.iter().any(had_a_value)
+    // A missing value proves a deletion only if the same process had a value before, and if no
+    // expiry explains the loss of that value.
+    let is_earlier =
+        |earlier: &&&Operation| earlier.process() == read.process() && earlier.ended < read.began;
+    let mut values = key.reads.iter().filter(is_earlier).filter_map(|it| key.write_seen_by(it));
+    read.value.is_none()
+        && read.began > write.began
+        && values.any(|value| !may_have_expired(key, value, read.ended))
+}
+
+/// Whether the TTL of this write, or of one that may have replaced it, can have ended by `time`.
+fn may_have_expired(key: &Key, value: &Operation, time: Micros) -> bool {
+    key.writes.iter().any(|write| match write.kind {
+        Kind::PutFor(ttl_ms) => !loses(write, value) && write.began + ttl_ms * 1000 <= time,
+        _ => false,
+    })
 }
 
 /// Whether what a process had at the time `since` outlives that process.

@@ -189,6 +189,18 @@ fn a_value_that_is_back_only_for_a_while_is_found() {
 }
 
 #[test]
+fn the_expiry_of_a_restored_value_does_not_prove_that_its_deletion_was_saved() {
+    let gone_after_ten_seconds = |ttl_ms| {
+        let restarted = story().request(0, Kind::PutFor(ttl_ms), Some("a")).delete(0).kill(0);
+        let restored = restarted.later(SPREAD).get(0, Some("a"));
+        restored.later(10_000_000 - SPREAD).get(0, None).has_at_end(0, None).judged()
+    };
+
+    assert_eq!(gone_after_ten_seconds(9_000), Good);
+    assert_eq!(gone_after_ten_seconds(60_000), RESURRECTED);
+}
+
+#[test]
 fn a_process_may_go_back_only_to_a_value_that_is_excused() {
     let reads_it = |story: Story| {
         let away = story.depart(&[1], CutOff).put(0, "b").delete(0).later(TTL);
