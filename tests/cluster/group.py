@@ -24,6 +24,10 @@ def is_ready(pod):
     return any(it["type"] == "Ready" and it["status"] == "True" for it in pod["status"].get("conditions", []))
 
 
+def is_terminating(pod):
+    return "deletionTimestamp" in pod["metadata"]
+
+
 def sidecar_status(pod):
     """Empty until the kubelet has reported on the pod."""
     return next((it for it in pod["status"].get("initContainerStatuses", []) if it["name"] == "gossip-sidecar"), {})
@@ -126,7 +130,8 @@ class Group:
         return run("bash", "-e", "-o", "pipefail", "-c", script, **self.options)
 
     def try_sidecar(self, *arguments, pod=None):
-        target = pod or self.pods()[0]
+        """Like `kubectl exec deployment/NAME`, this prefers a pod that stays."""
+        target = pod or min(self.pods(), key=is_terminating)
         return self.try_kubectl("exec", target["metadata"]["name"], "-c", "gossip-sidecar", "--", "/gossip-sidecar", *arguments)
 
     def sidecar(self, *arguments, pod=None):
@@ -186,7 +191,7 @@ class Group:
     def await_roll_out(self):
         """Until the new pods are ready, and the old ones have stopped."""
         self.kubectl("rollout", "status", self.workload)
-        until("the old pods to stop", lambda: all(is_ready(pod) and "deletionTimestamp" not in pod["metadata"] for pod in self.pods()))
+        until("the old pods to stop", lambda: all(is_ready(pod) and not is_terminating(pod) for pod in self.pods()))
 
     def roll_out(self):
         self.kubectl("rollout", "restart", self.workload)

@@ -6,7 +6,7 @@ import writes
 import yaml
 from case import case
 from commands import until
-from group import Group, addresses, is_ready, sidecar_age_secs
+from group import Group, addresses, is_ready, is_terminating, sidecar_age_secs
 
 # Longer than a pod waits without deploy/ready, and than the startup probe allows for without it.
 STALL_SECS = 70
@@ -35,7 +35,7 @@ def await_stall(group, old_pods):
 
 
 def check_serving(group, old_pods, count):
-    serving = [pod for pod in group.pods() if is_ready(pod) and "deletionTimestamp" not in pod["metadata"]]
+    serving = [pod for pod in group.pods() if is_ready(pod) and not is_terminating(pod)]
     group.check(len(uids(serving) & uids(old_pods)) == count, f"{count} old pods are still serving", addresses(serving))
 
 
