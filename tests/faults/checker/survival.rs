@@ -31,22 +31,24 @@ fn shows(key: &Key, read: &Operation, write: &Operation) -> bool {
         return read.value == write.value;
     }
 
-    // A missing value proves a deletion only if the same process had a value before, and if no
-    // expiry explains the loss of that value.
+    // A missing value proves a deletion only if the same process had a value before, and nothing
+    // else can have removed that value.
     let is_earlier =
         |earlier: &&&Operation| earlier.process() == read.process() && earlier.ended < read.began;
+    let may_have_removed = |value: &Operation| {
+        let mut others = key.removals().filter(|removal| !std::ptr::eq(*removal, write));
+        others.any(|removal| !loses(removal, value) && earliest_effect(removal) <= read.ended)
+    };
     let mut values = key.reads.iter().filter(is_earlier).filter_map(|it| key.write_seen_by(it));
-    read.value.is_none()
-        && read.began > write.began
-        && values.any(|value| !may_have_expired(key, value, read.ended))
+    read.value.is_none() && read.began > write.began && values.any(|value| !may_have_removed(value))
 }
 
-/// Whether the TTL of this write, or of one that may have replaced it, can have ended by `time`.
-fn may_have_expired(key: &Key, value: &Operation, time: Micros) -> bool {
-    key.writes.iter().any(|write| match write.kind {
-        Kind::PutFor(ttl_ms) => !loses(write, value) && write.began + ttl_ms * 1000 <= time,
-        _ => false,
-    })
+/// When a deletion, or a write with a TTL, can first have made its key absent.
+fn earliest_effect(removal: &Operation) -> Micros {
+    match removal.kind {
+        Kind::PutFor(ttl_ms) => removal.began + ttl_ms * 1000,
+        _ => removal.began,
+    }
 }
 
 /// Whether what a process had at the time `since` outlives that process.

@@ -201,6 +201,13 @@ fn the_expiry_of_a_restored_value_does_not_prove_that_its_deletion_was_saved() {
 }
 
 #[test]
+fn nor_does_a_second_deletion_prove_that_the_first_was_saved() {
+    let restored = story().put(0, "a").delete(0).kill(0).later(SPREAD).get(0, Some("a"));
+
+    assert_eq!(restored.delete(0).get(0, None).has_at_end(0, None).judged(), Good);
+}
+
+#[test]
 fn a_process_may_go_back_only_to_a_value_that_is_excused() {
     let reads_it = |story: Story| {
         let away = story.depart(&[1], CutOff).put(0, "b").delete(0).later(TTL);
