@@ -17,6 +17,9 @@ CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}/planted
 # shellcheck source=tests/scripts/lib/mutant.sh
 source tests/scripts/lib/mutant.sh
 
+# As in a release. Otherwise an assertion of the broken program may end the run before the suite has had its chance.
+export CARGO_PROFILE_LONG_TESTS_DEBUG_ASSERTIONS=false
+
 # Most are found in the first episodes; the limit is for those that take a rare coincidence.
 history='faults --seed 1 --history --seconds 600 --episodes'
 
@@ -43,7 +46,8 @@ planted "a node that has just started is ready" '^   FAILED: Early: it was ready
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
     'self.is_searching() && may_have_peers' 'false && may_have_peers'
-scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early' src/core/gossip/lifecycle.rs \
+# The new pod is ready before it has met anybody. If the old pods do not find it in time, that ends the run before the checker's turn.
+scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early|handed over to nobody' src/core/gossip/lifecycle.rs \
     'self.hidden_at_ms = Some(uptime_ms);' ''
 scenario dns-cache "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
     'self.acquaintances.contact_candidates();' ''
