@@ -115,6 +115,9 @@ def check_demo():
         for name in scripts:
             Path(folder, name).write_text(recipe(name))
 
+        # One of the commands deletes this session, and would fail without it.
+        put(f"http://{demo.addresses[0]}", "sessions/SESSION", "user")
+
         for command in ["sh offer.sh", "sh route.sh", *commands]:
             shell = ["sh", "-c", f"{demo.export_line}\n{command.replace('send-report', 'true')}"]
             result = subprocess.run(shell, env={"PATH": os.environ["PATH"]}, cwd=folder, check=False, timeout=HANG_LIMIT_SECS)
