@@ -379,6 +379,27 @@ fn a_step_counts_the_values_that_it_has_expired() {
 }
 
 #[test]
+fn values_that_have_expired_early_are_reported_until_their_true_expiry() {
+    let mut simulator = Simulator::new(Settings { nodes: 1, ..Settings::default() });
+    simulator.run_for(MINUTE_US);
+    simulator.put_for(0, "login", b"value", Some(HOUR_MS));
+    let end_of_report_us = simulator.now_us() + (HOUR_MS - CLOCK_WARNING_MS) * 1000;
+
+    simulator.jump_clock(0, TWO_HOURS_MS);
+    simulator.run_for(MINUTE_US);
+    assert!(!simulator.nodes[0].has_value("login"));
+    assert_eq!(simulator.clock_fault(0), None, "nothing shows that the clock is wrong");
+
+    simulator.jump_clock(0, -TWO_HOURS_MS);
+    simulator.run_for(end_of_report_us - simulator.now_us() - SECOND_US);
+    let fault = simulator.clock_fault(0);
+    assert!(matches!(fault, Some(ClockFault::EarlyExpiry { .. })), "{fault:?}");
+
+    simulator.run_for(2 * SECOND_US);
+    assert_eq!(simulator.clock_fault(0), None);
+}
+
+#[test]
 fn a_step_expires_values_only_once_the_peer_has_made_it_too() {
     let mut simulator = with_values_to_expire(2);
     for node in [0, 1] {

@@ -179,7 +179,8 @@ mutation "clocks: a pod of an old release is never a visitor" src/core/store/pee
 clocks "a guest has a vote" gossip/member.rs '!self.is_listed && self.is_draining()' 'false'
 clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'self.clock_voters().next().is_none()' 'self.all().is_empty()'
 clocks "a former peer's clock goes unreported" gossip/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
-clocks "versions from the future go unreported" gossip/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
+clocks "versions from the future go unreported" gossip/clock_fault.rs 'return Some(Self::OwnVersions { ahead_ms });' ''
+clocks "an early expiry goes unreported" gossip/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
 clocks "a step counts every expiry" store/peer_clocks.rs 'step.skipped_ms.contains(&expires_ms)' 'step.skipped_ms.start < expires_ms'
 clocks "a step by a peer's clock goes unreported" store/peer_clocks.rs '.max(cluster_forward_ms.unsigned_abs())' ''
 mutation "clocks: a step is reported before the purge" src/core/store/peer_clocks.rs 'return Vec::new();' '' --lib peer_clocks::
