@@ -62,6 +62,14 @@ impl<'a> Key<'a> {
     }
 }
 
+/// When a deletion, or a write with a TTL, can first have made its key absent.
+pub fn earliest_effect(removal: &Operation) -> Micros {
+    match removal.kind {
+        Kind::PutFor(ttl_ms) => removal.began + ttl_ms * 1000,
+        _ => removal.began,
+    }
+}
+
 /// Whether the first write certainly loses against the second.
 pub fn loses(first: &Operation, second: &Operation) -> bool {
     match (&first.version, &second.version) {

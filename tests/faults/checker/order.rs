@@ -1,7 +1,7 @@
 //! A process never goes back to an older value, and later writes have greater versions.
 
 use super::excuses::{Excuse, excuse};
-use super::key::{Key, loses};
+use super::key::{Key, earliest_effect, loses};
 use super::verdict::{Broken, Verdict};
 use crate::history::{History, Kind, Micros, Operation};
 
@@ -95,11 +95,7 @@ fn excuse_for_return(
 
 /// Whether the value that was `seen`, or a later one, was deleted or had expired by this time.
 fn was_removed_by(key: &Key, seen: &Operation, time: Micros) -> bool {
-    let takes_effect_at = |removal: &Operation| match removal.kind {
-        Kind::PutFor(ttl_ms) => removal.began + ttl_ms * 1000,
-        _ => removal.began,
-    };
-    key.removals().any(|removal| takes_effect_at(removal) < time && !loses(removal, seen))
+    key.removals().any(|removal| earliest_effect(removal) < time && !loses(removal, seen))
 }
 
 /// The latest writes between two operations, for people who look for the cause of a violation.

@@ -1,7 +1,7 @@
 //! Which acknowledged writes must survive. One may be lost only together with all processes that
 //! had it.
 
-use super::key::{Key, loses};
+use super::key::{Key, earliest_effect, loses};
 use crate::history::{Fate, History, Kind, Micros, Operation, ProcessId, Span};
 use std::ops::RangeInclusive;
 
@@ -41,14 +41,6 @@ fn shows(key: &Key, read: &Operation, write: &Operation) -> bool {
     };
     let mut values = key.reads.iter().filter(is_earlier).filter_map(|it| key.write_seen_by(it));
     read.value.is_none() && read.began > write.began && values.any(|value| !may_have_removed(value))
-}
-
-/// When a deletion, or a write with a TTL, can first have made its key absent.
-fn earliest_effect(removal: &Operation) -> Micros {
-    match removal.kind {
-        Kind::PutFor(ttl_ms) => removal.began + ttl_ms * 1000,
-        _ => removal.began,
-    }
 }
 
 /// Whether what a process had at the time `since` outlives that process.
