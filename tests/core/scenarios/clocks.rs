@@ -380,8 +380,7 @@ fn a_step_counts_the_values_that_it_has_expired() {
 
 #[test]
 fn values_that_have_expired_early_are_reported_until_their_true_expiry() {
-    let mut simulator = Simulator::new(Settings { nodes: 1, ..Settings::default() });
-    simulator.run_for(MINUTE_US);
+    let mut simulator = single_replica(1);
     simulator.put_for(0, "login", b"value", Some(HOUR_MS));
     let end_of_report_us = simulator.now_us() + (HOUR_MS - CLOCK_WARNING_MS) * 1000;
 
