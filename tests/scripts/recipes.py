@@ -115,7 +115,7 @@ def check_demo():
         for name in scripts:
             Path(folder, name).write_text(recipe(name))
 
-        # One of the commands deletes this session, and would fail without it.
+        # One of the commands deletes this key, and would fail without it.
         put(f"http://{demo.addresses[0]}", "sessions/SESSION", "user")
 
         for command in ["sh offer.sh", "sh route.sh", *commands]:
