@@ -2,15 +2,12 @@
 
 use crate::plan::Plan;
 use crate::simulator::{Counters, Settings, Simulator};
+use gossip_sidecar::dns_lag_ms;
 use std::time::Instant;
 
 /// Limits in simulated time.
 const AGREE_LIMIT_S: f64 = 60.0;
 const SPREAD_LIMIT_S: f64 = 600.0;
-
-/// For this long, a new node asks each peer that it calls for the addresses of other nodes. The
-/// traffic of that time is not typical, so the measurement begins afterwards.
-const INTRODUCTIONS_S: f64 = 30.0;
 
 /// After this long without news, the nodes' budgets for calls are full again.
 const REFILL_S: f64 = 4.0;
@@ -81,7 +78,10 @@ impl Run {
 fn warm_up(simulator: &mut Simulator, plan: &Plan, writer: usize) {
     // Within one interval, all nodes look up their peers.
     simulator.run_for(plan.settings.interval_ms * 1000);
-    simulator.run_for(to_us(INTRODUCTIONS_S));
+
+    // While DNS may lag, a new node asks each peer that it calls for the addresses of other nodes.
+    // The traffic of that time is not typical.
+    simulator.run_for(dns_lag_ms(None) * 1000);
 
     // An earlier write opens the connections along which the writer's news travels.
     simulator.put(writer, "older", b"something");
