@@ -110,6 +110,7 @@ impl Config {
 
     fn parse(lookup: Lookup<'_>) -> Result<Self, ConfigError> {
         let setting = |name| SettingText::new(name, lookup);
+        let is_set = |name| setting(name).is_set;
         let peer_port = setting("PEER_PORT").port()?;
 
         Ok(Self {
@@ -125,7 +126,7 @@ impl Config {
             peer_bind_addresses: setting("PEER_BIND").ips_with_port(peer_port)?,
             is_solitary: false,
             service: setting("SERVICE_DNS_NAME").hosts(peer_port)?,
-            is_service_set: setting("SERVICE_DNS_NAME").is_set,
+            is_service_set: is_set("SERVICE_DNS_NAME"),
             ready_service: setting("READY_DNS_NAME").hosts(peer_port)?,
             dns_cache_time: setting("DNS_CACHE_TIME").optional_duration(Duration::ZERO, HOUR)?,
             pod_ip: setting("MY_POD_IP").optional_ip()?,
@@ -134,9 +135,9 @@ impl Config {
             is_guest: setting("GUEST").boolean()?,
             key_file: setting("GOSSIP_KEY_FILE").optional_path(),
             key_mode: setting("GOSSIP_KEY_MODE").key_mode()?,
-            is_key_mode_set: setting("GOSSIP_KEY_MODE").is_set,
+            is_key_mode_set: is_set("GOSSIP_KEY_MODE"),
             sync_interval: setting("SYNC_INTERVAL").duration(SHORTEST_INTERVAL, HOUR)?,
-            is_sync_interval_set: setting("SYNC_INTERVAL").is_set,
+            is_sync_interval_set: is_set("SYNC_INTERVAL"),
 
             max_key_bytes: setting("MAX_KEY_BYTES").size(MAX_KEY_BYTES as u64)? as usize,
             max_value_bytes: setting("MAX_VALUE_BYTES").size(MAX_VALUE_BYTES as u64)? as usize,
@@ -148,11 +149,11 @@ impl Config {
             flags_prefix: setting("FLAGS_PREFIX").value,
             snapshot_file: setting("SNAPSHOT_FILE").optional_path(),
             snapshot_interval: setting("SNAPSHOT_INTERVAL").duration(SHORTEST_INTERVAL, DAY)?,
-            is_snapshot_interval_set: setting("SNAPSHOT_INTERVAL").is_set,
+            is_snapshot_interval_set: is_set("SNAPSHOT_INTERVAL"),
 
             tombstone_ttl: setting("TOMBSTONE_TTL").duration(SECOND, 366 * DAY)?,
             ready_timeout: setting("READY_TIMEOUT").duration(Duration::ZERO, HOUR)?,
-            is_ready_timeout_set: setting("READY_TIMEOUT").is_set,
+            is_ready_timeout_set: is_set("READY_TIMEOUT"),
             drain_timeouts: drain_timeouts(lookup)?,
             log_level: setting("LOG_LEVEL").log_level()?,
             logged_prefixes: setting("LOG_CHANGES").prefixes()?,
@@ -261,12 +262,13 @@ fn client_addresses(lookup: Lookup<'_>) -> Result<Vec<SocketAddr>, ConfigError> 
 /// a pod whose peer is dead, and let it accept writes for longer.
 fn drain_timeouts(lookup: Lookup<'_>) -> Result<DrainTimeouts, ConfigError> {
     let setting = SettingText::new("DRAIN_TIMEOUT", lookup);
+    let is_set = setting.is_set;
     let timeout = setting.duration(Duration::ZERO, HOUR)?;
     if !SettingText::new("AWAIT_REPLACEMENT", lookup).boolean()? {
         return Ok(DrainTimeouts { hand_over: timeout, last_copy: timeout });
     }
 
-    let last_copy = if setting.is_set { timeout } else { USUAL_LAST_COPY_WAIT };
+    let last_copy = if is_set { timeout } else { USUAL_LAST_COPY_WAIT };
     Ok(DrainTimeouts { hand_over: timeout.min(USUAL_HAND_OVER), last_copy })
 }
 

@@ -33,6 +33,9 @@ const MAX_DNS_NAME_BYTES: usize = 254;
 const MIN_HIDDEN_MODE_BYTES: usize = 16;
 
 /// The text of one setting. Each method parses it as one type of value.
+///
+/// The methods consume the text. If they borrowed it, every `?` among a caller's dozens of settings
+/// would need code to free the texts before it.
 pub struct SettingText {
     name: &'static str,
     default: &'static str,
@@ -58,27 +61,27 @@ impl SettingText {
         self.optional_text().map(PathBuf::from)
     }
 
-    pub fn boolean(&self) -> Result<bool, ConfigError> {
+    pub fn boolean(self) -> Result<bool, ConfigError> {
         self.or_invalid(self.value.to_ascii_lowercase().parse().ok(), "true or false")
     }
 
-    pub fn port(&self) -> Result<u16, ConfigError> {
+    pub fn port(self) -> Result<u16, ConfigError> {
         let or_off = if self.name == "CLIENT_PORT" { ", or off with CLIENT_SOCKET" } else { "" };
         let expected = format!("a port from 1 to 65535, such as 8080{or_off}");
         self.or_invalid(parse_port(&self.value), &expected)
     }
 
-    pub fn permissions(&self) -> Result<u32, ConfigError> {
+    pub fn permissions(self) -> Result<u32, ConfigError> {
         let mode = u32::from_str_radix(&self.value, 8).ok().filter(|&mode| mode <= 0o777);
         self.or_invalid(mode, "permissions in octal, such as 660")
     }
 
-    pub fn ips_with_port(&self, port: u16) -> Result<Vec<SocketAddr>, ConfigError> {
+    pub fn ips_with_port(self, port: u16) -> Result<Vec<SocketAddr>, ConfigError> {
         let addresses = self.parse_list(|ip| Some(SocketAddr::new(ip.parse().ok()?, port)));
         self.or_invalid(addresses, "comma-separated IP addresses, such as 127.0.0.1,::1")
     }
 
-    pub fn socket_addresses(&self) -> Result<Vec<SocketAddr>, ConfigError> {
+    pub fn socket_addresses(self) -> Result<Vec<SocketAddr>, ConfigError> {
         // Empty items are skipped, because the kustomize component appends a comma and its own
         // addresses to a variable that may be empty.
         let items = self.value.split(',').map(str::trim).filter(|item| !item.is_empty());
@@ -86,7 +89,7 @@ impl SettingText {
         self.or_invalid(addresses, "comma-separated IP:PORT, such as 0.0.0.0:9464,[::]:9464")
     }
 
-    pub fn optional_ip(&self) -> Result<Option<IpAddr>, ConfigError> {
+    pub fn optional_ip(self) -> Result<Option<IpAddr>, ConfigError> {
         if !self.is_set {
             return Ok(None);
         }
@@ -94,20 +97,20 @@ impl SettingText {
         self.or_invalid(self.value.parse().ok(), "an IP address, such as 10.0.0.7").map(Some)
     }
 
-    pub fn hosts(&self, default_port: u16) -> Result<Vec<Host>, ConfigError> {
+    pub fn hosts(self, default_port: u16) -> Result<Vec<Host>, ConfigError> {
         let hosts = self.parse_list(|item| parse_host(item, default_port));
         let expected = "comma-separated DNS names, IP addresses or HOST:PORT, \
                         such as gossip-sidecar or 10.0.0.7:46747,[fd00::7]:46747";
         self.or_invalid(hosts, expected)
     }
 
-    pub fn dns_names(&self) -> Result<Vec<String>, ConfigError> {
+    pub fn dns_names(self) -> Result<Vec<String>, ConfigError> {
         let names = self.parse_list(parse_dns_name);
         self.or_invalid(names, "comma-separated DNS names without a port, such as map.example")
     }
 
     /// No prefix is empty, so that a stray comma does not stand for all keys. `*` alone does.
-    pub fn prefixes(&self) -> Result<Vec<String>, ConfigError> {
+    pub fn prefixes(self) -> Result<Vec<String>, ConfigError> {
         let prefixes = self.parse_list(|item| match item {
             "*" => Some(String::new()),
             _ if item.is_empty() || item.ends_with('*') => None,
@@ -119,14 +122,14 @@ impl SettingText {
         )
     }
 
-    pub fn cluster_name(&self) -> Result<Box<str>, ConfigError> {
+    pub fn cluster_name(self) -> Result<Box<str>, ConfigError> {
         let name = is_cluster_name(&self.value).then(|| self.value.as_str().into());
         let expected =
             format!("1 to {MAX_CLUSTER_BYTES} letters, digits, '.', '_' or '-', such as shop-eu.1");
         self.or_invalid(name, &expected)
     }
 
-    pub fn duration(&self, min: Duration, max: Duration) -> Result<Duration, ConfigError> {
+    pub fn duration(self, min: Duration, max: Duration) -> Result<Duration, ConfigError> {
         let duration = parse_duration(&self.value).filter(|time| (min..=max).contains(time));
 
         let min = humantime::format_duration(min);
@@ -136,7 +139,7 @@ impl SettingText {
     }
 
     pub fn optional_duration(
-        &self,
+        self,
         min: Duration,
         max: Duration,
     ) -> Result<Option<Duration>, ConfigError> {
@@ -147,7 +150,7 @@ impl SettingText {
         self.duration(min, max).map(Some)
     }
 
-    pub fn optional_count(&self, max: u64, example: u64) -> Result<Option<u64>, ConfigError> {
+    pub fn optional_count(self, max: u64, example: u64) -> Result<Option<u64>, ConfigError> {
         if !self.is_set {
             return Ok(None);
         }
@@ -156,7 +159,7 @@ impl SettingText {
         self.or_invalid(count, &format!("a number from 1 to {max}, such as {example}")).map(Some)
     }
 
-    pub fn size(&self, max_bytes: u64) -> Result<u64, ConfigError> {
+    pub fn size(self, max_bytes: u64) -> Result<u64, ConfigError> {
         let bytes = parse_size(&self.value).filter(|bytes| (1..=max_bytes).contains(bytes));
         let expected = unambiguous_sizes(&self.value).unwrap_or_else(|| {
             format!("a size from 1 to {max_bytes} bytes (or Ki, Mi, Gi), such as {}", self.default)
@@ -174,7 +177,7 @@ impl SettingText {
         self.or_invalid(mode, "accept, send or require")
     }
 
-    pub fn log_level(&self) -> Result<log::LevelFilter, ConfigError> {
+    pub fn log_level(self) -> Result<log::LevelFilter, ConfigError> {
         let name = if self.value.eq_ignore_ascii_case("warning") { "warn" } else { &self.value };
         self.or_invalid(name.parse().ok(), "off, error, warn, info, debug or trace")
     }
