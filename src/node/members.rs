@@ -51,13 +51,13 @@ pub fn describe_missing_replicas(
 
     let count = count_of(members.all().len());
     let lacking = holders.lacking(wanted, uptime_ms);
-    let addresses = join_abridged(lacking.map(|address| address.to_string()));
+    let addresses = join_abridged(&mut lacking.map(|address| address.to_string()));
     if addresses.is_empty() { count } else { format!("{count}; no confirmation from {addresses}") }
 }
 
 /// Joins the first few addresses or names of peers with commas, and adds how many others there are.
-pub fn join_abridged(mut peers: impl Iterator<Item = String>) -> String {
-    let named = peers.by_ref().take(MAX_NAMED_PEERS).collect::<Vec<_>>().join(", ");
+pub fn join_abridged(peers: &mut dyn Iterator<Item = String>) -> String {
+    let named = peers.take(MAX_NAMED_PEERS).collect::<Vec<_>>().join(", ");
     let others = peers.count();
     if others == 0 { named } else { format!("{named} and {others} others") }
 }

@@ -407,7 +407,7 @@ fn describe_wait(ms: u64) -> String {
 }
 
 fn join_names(hosts: &[Host]) -> String {
-    join_abridged(hosts.iter().map(|host| host.name.clone()))
+    join_abridged(&mut hosts.iter().map(|host| host.name.clone()))
 }
 
 fn is_refusing(member: &Member<SocketAddr>) -> bool {
@@ -419,7 +419,7 @@ fn is_refusing(member: &Member<SocketAddr>) -> bool {
 /// The addresses of the peers, followed by the latest error of the first peer that has one.
 fn describe<'a>(peers: impl Iterator<Item = &'a Member<SocketAddr>>) -> String {
     let peers: Vec<_> = peers.collect();
-    let addresses = join_abridged(peers.iter().map(|peer| peer.address.to_string()));
+    let addresses = join_abridged(&mut peers.iter().map(|peer| peer.address.to_string()));
 
     match peers.iter().find_map(|peer| peer.failing()) {
         Some(streak) => format!("{addresses} ({})", streak.latest.reason),

@@ -175,7 +175,7 @@ impl DroppedKeys {
     pub fn log_and_reset(&mut self) {
         let Self { count, peers } = std::mem::take(self);
         if count > 0 {
-            let peers = join_abridged(peers.iter().map(SocketAddr::to_string));
+            let peers = join_abridged(&mut peers.iter().map(SocketAddr::to_string));
             let keys = if count == 1 { "key" } else { "keys" };
             log::warn!(
                 "dropped {count} {keys} deleted while this pod was cut off; the deletion was \
