@@ -171,7 +171,7 @@ fn write_value_member(out: &mut BodyWriter, text: &str) {
 /// Some valid JSON would make a provider reject the whole response. The commit hash `12e4567`, for
 /// example, reads as a number that is too large.
 fn providers_can_parse(json: Json<'_>) -> bool {
-    let is_too_large = json.text().parse().is_ok_and(f64::is_infinite);
+    let is_too_large = json.is_number() && json.number().is_none();
     let is_invalid_string = json.is_string() && json.string().is_none();
     !is_too_large && !is_invalid_string
 }

@@ -78,6 +78,16 @@ impl<'a> Json<'a> {
         self.text.starts_with('"')
     }
 
+    pub fn is_number(self) -> bool {
+        self.text.starts_with(|first: char| first == '-' || first.is_ascii_digit())
+    }
+
+    /// `None` for any other value, and for a number that is too large for a float.
+    pub fn number(self) -> Option<f64> {
+        // `str::parse` would add a second parser of floats to the binary, with a table of 10 kB.
+        serde_json::from_str(self.text).ok()
+    }
+
     /// The content of a string. `None` for any other value, and for a string with half of a
     /// surrogate pair, which is valid JSON but not valid Unicode.
     pub fn string(self) -> Option<String> {

@@ -256,8 +256,8 @@ fn ttl_text(ttl: Option<Json<'_>>, ttl_ms: Option<Json<'_>>) -> Result<Option<St
 
     let text = unquoted(ttl);
     // `30` could mean seconds or milliseconds. Other invalid values are reported later.
-    let is_positive_number = text.parse::<f64>().is_ok_and(|number| number > 0.0);
-    if is_positive_number {
+    let number = Json::parse(&text).ok().and_then(Json::number);
+    if number.is_some_and(|number| number > 0.0) {
         return Err(Mistake::TtlWithoutUnit(text));
     }
     Ok(Some(text))
