@@ -35,7 +35,9 @@ def the_image():
 
 def check_resident(pods, limit_mib, when):
     most_mib = max(pod.resident_mib() for pod in pods)
-    check(most_mib <= limit_mib, f"three pods: {when}, each holds up to {most_mib:.2f} MiB", f"at most {limit_mib}")
+    program_kib = [pod.process_status("RssFile") for pod in pods]
+    details = f"at most {limit_mib}; the binary's own pages take {program_kib} KiB"
+    check(most_mib <= limit_mib, f"three pods: {when}, each holds up to {most_mib:.2f} MiB", details)
 
 
 def three_pods():
