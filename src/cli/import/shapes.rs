@@ -256,11 +256,19 @@ fn ttl_text(ttl: Option<Json<'_>>, ttl_ms: Option<Json<'_>>) -> Result<Option<St
 
     let text = unquoted(ttl);
     // `30` could mean seconds or milliseconds. Other invalid values are reported later.
-    let number = Json::parse(&text).ok().and_then(Json::number);
-    if number.is_some_and(|number| number > 0.0) {
+    if is_positive_number(&text) {
         return Err(Mistake::TtlWithoutUnit(text));
     }
     Ok(Some(text))
+}
+
+/// Also in spellings that JSON forbids, such as `+30`, `030` and `.5`.
+fn is_positive_number(text: &str) -> bool {
+    let digits = text.strip_prefix('+').unwrap_or(text).trim_start_matches('0');
+    let digits = digits.strip_suffix('.').unwrap_or(digits);
+    let as_json = if digits.starts_with('.') { format!("0{digits}") } else { digits.to_owned() };
+
+    Json::parse(&as_json).ok().and_then(Json::number).is_some_and(|number| number > 0.0)
 }
 
 fn warning_for_unknown_member(record: Json<'_>, name: Json<'_>) -> Warning {

@@ -154,6 +154,8 @@ fn other_input_is_refused_with_its_line_its_cause_and_the_way_out() {
         ("", r#"{"key":"a","value":"1","x":truex}"#, ["line 1", "invalid JSON", "column"]),
         ("", r#"{"key":"a","value":"1","ttl":30}"#, ["line 1", "without a unit", r#""30s""#]),
         ("", r#"{"key":"a","value":"1","ttl":"1.5"}"#, ["line 1", "without a unit", r#""1.5s""#]),
+        ("", r#"{"key":"a","value":"1","ttl":"+030"}"#, ["line 1", "without a unit", "030s"]),
+        ("", r#"{"key":"a","value":"1","ttl":".5"}"#, ["line 1", "without a unit", ".5s"]),
         ("", "[\n{\"key\":\"a\",\"value\":null}]", ["line 2", "null", "leave it out"]),
         ("", r#"{"key":"a","val":"1"}"#, ["line 1", "no value", "as export prints it"]),
         ("", r#"{"Key":"a","Value":"1"}"#, ["line 1", r#""Key""#, "--from object"]),
