@@ -17,7 +17,7 @@ DEVELOPMENT = (ROOT / "docs/DEVELOPMENT.md").read_text()
 HOST = "127.0.0.1"
 
 MAX_IMAGE_BYTES = 2_200_000
-MAX_IDLE_MIB = 2
+MAX_IDLE_KIB = 320
 MAX_MIB_WITH_A_MEGABYTE = 4
 
 
@@ -33,6 +33,12 @@ def the_image():
         check(re.search(rb"src/core/[a-z_/]+\.rs", binary), "its binary says where a panic began")
 
 
+def check_idle_memory(pods):
+    """Leaves out the pages of the binary. How many the kernel maps depends on the file system, and the image's size limits them."""
+    most_kib = max(pod.process_status("RssAnon") for pod in pods)
+    check(most_kib <= MAX_IDLE_KIB, f"three pods: when idle, each has up to {most_kib} KiB of its own", f"at most {MAX_IDLE_KIB}")
+
+
 def check_resident(pods, limit_mib, when):
     most_mib = max(pod.resident_mib() for pod in pods)
     program_kib = [pod.process_status("RssFile") for pod in pods]
@@ -46,7 +52,7 @@ def three_pods():
         confinement = [first.process_status(name) for name in ["Uid", "CapEff", "NoNewPrivs", "Seccomp"]]
         check(confinement == [65532, 0, 1, 2], "three pods: they are confined as the manifest says", confinement)
         check(first.stats()["pod"] == first.name, "three pods: they know their names", first.stats())
-        check_resident(pods, MAX_IDLE_MIB, "when idle")
+        check_idle_memory(pods)
 
         value = b"x" * 1_000_000
         done = first.execute("put", "large", stdin=value)
