@@ -135,6 +135,11 @@ if RELEASE >= (0, 5, 0):
             ],
         },
     }
+if RELEASE >= (0, 6, 0):
+    VALUES |= {
+        "a policy beside the user's": {"allowPeers": True, "networkPolicy": {"enabled": False}},
+        "waiting for a replacement": {"settings": {"AWAIT_REPLACEMENT": True}},
+    }
 
 # The group's name is derived from these, each in another way. Another name would start an empty map.
 RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]

@@ -11,12 +11,15 @@ from pathlib import Path
 from urllib.parse import unquote
 
 import sidecar
-from sidecar import FILES, NET, Sidecar, compare, finish, until
+from sidecar import FILES, NET, Sidecar, compare, finish, until, version_of
 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
 STAYING, ABSENT = [1, 2], 3
 PLACES = [*STAYING, ABSENT]
 SETTINGS = {"CLIENT_PORT": "8081", "TOMBSTONE_TTL": "4s", "SERVICE_DNS_NAME": ",".join(f"{NET}.{place}" for place in PLACES)}
+
+# The proof covers a key with a ttl only among binaries that keep expiry marks.
+OLD_HAS_MARKS = version_of(OLD) >= (0, 6, 0)
 
 require = functools.partial(sidecar.require, "deletions")
 nodes = {}
@@ -71,7 +74,7 @@ def miss_deletions(name, returning_binary, proves_login):
     await_ready(name, ABSENT)
     confirmed(name, ABSENT, "PUT", "/map/back", 2, b"on")
 
-    # Without a proof the login comes back, as it does among released pods.
+    # Without a proof the login comes back, as it does among pods of 0.5.0.
     if not proves_login:
         live.add(login)
     for place in PLACES:
@@ -94,15 +97,15 @@ try:
     for place in PLACES:
         await_ready("first", place)
 
-    absence("old-files", NEW, proves_login=False)
-    absence("old-peers", NEW, proves_login=False)
+    absence("old-files", NEW, proves_login=OLD_HAS_MARKS)
+    absence("old-peers", NEW, proves_login=OLD_HAS_MARKS)
 
     roll("forward", NEW, STAYING)
     absence("all-new", NEW, proves_login=True)
-    absence("rolled-back", OLD, proves_login=False)
+    absence("rolled-back", OLD, proves_login=OLD_HAS_MARKS)
 
     roll("back", OLD, STAYING)
-    absence("all-old", OLD, proves_login=False)
+    absence("all-old", OLD, proves_login=OLD_HAS_MARKS)
 
     # What the older binary has left behind spoils no later evidence, even about the logins that it has written.
     write("written-by-old")

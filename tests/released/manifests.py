@@ -37,11 +37,22 @@ VOLUME.mkdir()
 # What users add to a workload that has the sidecar. Not every release has all of it. The examples have `ready` since 0.4.0.
 ADDITIONS = [["sealed"], ["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"], ["mirror"]]
 
+# What users add to a workload without the sidecar, since 0.6.0.
+INSTALLS = [["sidecar"], ["sidecar", "allow-peers"], ["sidecar", "budget"], ["sidecar", "await-replacement"]]
+
 # For each kind of workload, its folder in deploy/ and in deploy/example/.
 KIND_FOLDERS = ["", "statefulset", "daemonset"]
 
 # The files that are applied as they are.
-PATHS = ["plain.yaml", "job.yaml", "injection/group.yaml", "injection/policy.yaml", "monitoring/podmonitor.yaml", "../k8s-deploy.yaml"]
+PATHS = [
+    "plain.yaml",
+    "job.yaml",
+    "encryption/job.yaml",
+    "injection/group.yaml",
+    "injection/policy.yaml",
+    "monitoring/podmonitor.yaml",
+    "../k8s-deploy.yaml",
+]
 
 
 def load(tree):
@@ -51,12 +62,18 @@ def load(tree):
     shutil.copytree(OLD / "deploy/example", deploy / "example", dirs_exist_ok=True)
     folders = [str(it.parent.relative_to(OLD / "deploy")) for it in sorted(OLD.glob("deploy/example/**/kustomization.yaml"))]
 
-    for kind, additions in itertools.product(KIND_FOLDERS, ADDITIONS):
+    for kind, additions in itertools.product(KIND_FOLDERS, ADDITIONS + INSTALLS):
         components = [Path(kind, it) for it in additions]
         if all((OLD / "deploy" / it).exists() for it in components):
             folder = "with-" + "-and-".join(map(str, components)).replace("/", "-")
             overlay = {"resources": [f"../example/{kind}"], "components": [f"../{it}" for it in components]}
             (deploy / folder).mkdir()
+
+            if additions in INSTALLS:
+                workload = f"{kind or 'deployment'}.yaml"
+                shutil.copy(deploy / "example" / kind / workload, deploy / folder)
+                overlay["resources"] = [workload]
+
             (deploy / folder / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
             folders.append(folder)
 

@@ -22,7 +22,7 @@ from sidecar import FILES, HANG_LIMIT_SECS, NET, Sidecar, check, compare, file, 
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
 RELEASE = version_of(OLD)
 # For addresses that are not the test's own. The releases are compared at the same time, so each has ports of its own.
-FIRST_PORT = random.randrange(10000, 30000, 2500) + RELEASE[1] % 5 * 500
+FIRST_PORT = random.randrange(10000, 30000, 5000) + RELEASE[1] % 10 * 500
 TOKEN = "a-token-of-a-client"
 READ_TOKEN = "a-token-of-a-reader"
 ABSENT_PEER = f"{NET}.255"
@@ -118,6 +118,9 @@ if RELEASE >= (0, 5, 0):
     }
     for size_setting in ["MAX_KEY_BYTES", "MAX_VALUE_BYTES", "MAX_STORE_BYTES"]:
         FORMS[size_setting] = [*FORMS[size_setting], "64Ki", "1Mi", "1.5Mi", "1Gi", "1M", "1m"]
+if RELEASE >= (0, 6, 0):
+    FORMS["AWAIT_REPLACEMENT"] = FORMS["GUEST"]
+    FORMS["MAX_STORE_BYTES"] += ["1Ti", "1T", "2Ti", "1e6", "4E6", "1e99"]
 
 
 def flag(name):
@@ -312,6 +315,9 @@ def serve(place, name, value):
         settings["CLIENT_SOCKET"] = f"{FILES}/{place}.sock"
     if name == "SNAPSHOT_INTERVAL":
         settings["SNAPSHOT_FILE"] = f"{FILES}/{place}.snapshot"
+    if name == "AWAIT_REPLACEMENT":
+        # No replacement comes, so the sidecar waits for all of this time.
+        settings["DRAIN_TIMEOUT"] = "100ms"
     if name == "READY_TIMEOUT":
         # Only where a peer is listed there is something to wait for.
         settings |= {"SERVICE_DNS_NAME": f"{NET}.{place},{ABSENT_PEER}", "DRAIN_TIMEOUT": "0s"}
@@ -461,6 +467,12 @@ if RELEASE >= (0, 5, 0):
         [*MIRROR_ONCE, "--reload-url", "ftp://localhost/"],
         [*MIRROR_ONCE, "--reload-process", "no-such-process", "--reload-signal", "USR1"],
         [*MIRROR_ONCE, "--reload-signal", "USR1"],
+    ]
+if RELEASE >= (0, 6, 0):
+    COMMANDS += [
+        ["import", "--from", "consul", b'[{"key":"in/without-flags","value":"Nw=="}]'],
+        ["get", "in/without-flags"],
+        ["del", "none", "--replicas", "1", "--wait", "10ms"],
     ]
 
 
@@ -616,6 +628,32 @@ def folders_and_deletions(binary, place):
     return seen
 
 
+def headers_of_state(binary, place):
+    """The headers that came with 0.6.0, where they apply and where they do not. The text of `Room` is for people, and may change."""
+    settings = {"CLIENT_PORT": "8081", "MAX_STORE_BYTES": "16384", "DRAIN_TIMEOUT": "0s"}
+    seen = {}
+
+    with Sidecar(binary, place, settings) as sidecar:
+        until(lambda: sidecar.status("GET", "/readyz") == 200)
+        seen["Has-Map with the map"] = sidecar.header("/problems", "Has-Map")
+
+        sidecar.request("PUT", "/map/deleted", b"value")
+        sidecar.request("DELETE", "/map/deleted")
+        seen["Tombstone"] = [sidecar.header(f"/map/{key}", "Tombstone") for key in ["deleted", "absent"]]
+
+        seen["Room with room"] = [bool(sidecar.header(path, "Room")) for path in ["/stats", "/problems"]]
+        sidecar.fill()
+        seen["Room when nearly full"] = [bool(sidecar.header(path, "Room")) for path in ["/stats", "/problems"]]
+
+    with Sidecar(binary, place, settings | {"SERVICE_DNS_NAME": f"{NET}.{place},{ABSENT_PEER}", "READY_TIMEOUT": "0s"}) as sidecar:
+        until(lambda: sidecar.status("GET", "/readyz") == 200)
+        seen["Has-Map without the map"] = sidecar.header("/problems", "Has-Map")
+
+    has_each = seen["Tombstone"][0] and all(seen["Room when nearly full"]) and seen["Has-Map without the map"]
+    check(f"{Path(binary).name} sends each header", None if has_each else seen)
+    return seen
+
+
 def logged_changes(binary, place):
     """The fields of each line that LOG_CHANGES logs, with times masked."""
     settings = {"CLIENT_PORT": "8081", "MY_POD_NAME": "pod-1", "LOG_CHANGES": "flags/", "LOG_LEVEL": "off", "API_TOKEN_FILE": ONE_TOKEN}
@@ -630,8 +668,13 @@ def logged_changes(binary, place):
 
     check(f"{Path(binary).name} logs each change", None if len(lines) == len(changes) else f"it logs {lines}")
     seen = {}
+    line_of_version = {}
     for number, line in enumerate(lines):
         fields = dict(re.findall(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)', line))
+        line_of_version[fields.get("version")] = number
+        if "previous" in fields:
+            fields["previous"] = f"the version in line {line_of_version.get(fields['previous'])}"
+
         varying = fields.keys() & {"time", "ts", "version", "new_ttl", "old_ttl"}
         seen[number] = fields | {name: re.sub(r"[0-9a-f]+", "N", fields[name]) for name in varying}
     return seen
@@ -688,4 +731,6 @@ if RELEASE >= (0, 5, 0):
     compare("folders and deletions show the same", folders_and_deletions(OLD, 253), folders_and_deletions(NEW, 253))
     compare("changes are logged the same", logged_changes(OLD, 253), logged_changes(NEW, 253))
     compare("dev does the same", development(OLD, 254), development(NEW, 254))
+if RELEASE >= (0, 6, 0):
+    compare("the headers say the same", headers_of_state(OLD, 253), headers_of_state(NEW, 253))
 finish("same")

@@ -1,5 +1,6 @@
 """A sidecar as a process, and counted checks, for the tests in Python beside this file."""
 
+import contextlib
 import http.client
 import random
 import socket
@@ -142,6 +143,18 @@ class Sidecar:
 
     def status(self, *request, **options):
         return self.request(*request, **options)[0]
+
+    def header(self, target, name):
+        """One header of the response to a GET, or None."""
+        connection = http.client.HTTPConnection(self.ip, int(self.settings["CLIENT_PORT"]), timeout=HANG_LIMIT_SECS)
+        with contextlib.closing(connection):
+            connection.request("GET", target)
+            return connection.getresponse().getheader(name)
+
+    def fill(self):
+        """Writes until the map is nearly full. The values are empty, so it stays so if they are deleted."""
+        while (used := int(self.stats()["storeBytes"])) < 0.95 * int(self.settings["MAX_STORE_BYTES"]):
+            assert self.status("PUT", f"/map/{used:0200}", b"") == 201
 
     def stats(self, **options):
         """The values of /stats, by their names."""

@@ -1,0 +1,75 @@
+"""The expiry marks that came with 0.6.0. A mark is the latest expiry that has removed a value, and a node that loses it could take a
+live key for a deleted one. This test follows a mark from one binary over the wire to the other, and through its journal back to the
+first. deletions.py tests what the binaries prove with marks.
+
+Usage: tests/released/marks.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "marks: N passed, N failed".
+"""
+
+import functools
+import re
+import sys
+import time
+from pathlib import Path
+
+import sidecar
+from sidecar import FILES, Sidecar, check, compare, finish, until
+from tap import Tap
+
+OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
+SETTINGS = {"CLIENT_PORT": "8081", "SYNC_INTERVAL": "100ms", "DRAIN_TIMEOUT": "0s"}
+
+# In a journal, a line with this revision holds a mark.
+REVISION_OF_MARKS = 2**62
+
+require = functools.partial(sidecar.require, "marks")
+
+
+def let_a_value_expire(name, node):
+    """Leaves no tombstone, from which a peer could learn the expiry too. Returns the Unix milliseconds within which it has expired."""
+    began_ms = int(time.time() * 1000)
+    compare(f"{name}: a value with a ttl is written", 201, node.status("PUT", "/map/brief?ttl=1s", b"value"))
+    require(f"{name}: it expires without a trace", until(lambda: node.stats()["storeBytes"] == "0"))
+
+    return range(began_ms, int(time.time() * 1000))
+
+
+def mark_told(name, tap):
+    """A called node tells its marks only to a caller whose `keeps 0` it has understood."""
+    line = rb"^\?marks (\d+)\n"
+    require(name, until(lambda: tap.find(line)))
+
+    return int(tap.find(line)[1])
+
+
+def await_saved(name, journal, pattern):
+    require(name, until(lambda: journal.exists() and re.search(pattern.encode(), journal.read_bytes())))
+
+
+def follow_a_mark(name, first, second, place):
+    with_files = SETTINGS | {"SNAPSHOT_FILE": str(FILES / name)}
+    journal = FILES / f"{name}.journal"
+
+    with Sidecar(first, place, SETTINGS) as origin:
+        expiry_ms = let_a_value_expire(name, origin)
+        origin.request("PUT", "/map/lasting", b"value")
+        tap = Tap(place + 1, origin)
+
+        with Sidecar(second, place + 2, with_files | {"SERVICE_DNS_NAME": tap.ip}) as saver:
+            mark_ms = mark_told(f"{name}: the node tells its mark", tap)
+            check(f"{name}: the mark is the expiry in Unix milliseconds", None if mark_ms in expiry_ms else f"it is {mark_ms}")
+
+            await_saved(f"{name}: the caller saves the mark", journal, f"\nrevision {REVISION_OF_MARKS} {mark_ms:012x}\n")
+            await_saved(f"{name}: and what it has seen as marked", journal, f"\nseen\nseen .*{origin.stats()['node']}:")
+            saver.crash()
+
+    with Sidecar(first, place + 3, with_files) as heir:
+        require(f"{name}: the next node reads these files", until(lambda: heir.status("GET", "/map/lasting") == 200))
+        tap = Tap(place + 4, heir)
+
+        with Sidecar(second, place + 5, SETTINGS | {"SERVICE_DNS_NAME": tap.ip}):
+            compare(f"{name}: it is the same mark", mark_ms, mark_told(f"{name}: that node has a mark", tap))
+
+
+follow_a_mark("forward", OLD, NEW, 1)
+follow_a_mark("back", NEW, OLD, 11)
+finish("marks")
