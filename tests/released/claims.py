@@ -2,7 +2,7 @@
 it says with `?left` that a pod has drained. With `?mixed` it tells of a pod of an earlier release. A released and a new node call each
 other through a tap, which records what the called one says.
 
-Usage: tests/released/claims.py RELEASED-BINARY NEW-BINARY BINARY-OF-0.4.0    The last line is the verdict: "claims: N passed, N failed".
+Usage: tests/released/claims.py RELEASED-BINARY NEW-BINARY BINARY-BEFORE-0.5.0    The last line is the verdict: "claims: N passed, N failed".
 """
 
 import functools
@@ -89,7 +89,7 @@ def check_mixed(name, caller_binary, called_binary, place):
         tap = Tap(place + 1, called)
 
         with Sidecar(caller_binary, place + 2, listing(tap.ip, ABSENT_PEER)):
-            await_line(f"{name}: a newcomer learns of the pod of 0.4.0", tap, rb"\?mixed \d+")
+            await_line(f"{name}: a newcomer learns of the pod of an earlier release", tap, rb"\?mixed \d+")
 
 
 places = iter(range(1, 250, 4))

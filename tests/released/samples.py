@@ -1,0 +1,236 @@
+"""A new binary opens the files that a released one has stored. They are kept in samples/VERSION.tar.gz, so this test needs no build
+of that release. Never write a release's sample again.
+
+Usage: tests/released/samples.py VERSION NEW-BINARY         The last line is the verdict: "samples: N passed, N failed".
+       tests/released/samples.py --write RELEASED-BINARY    Writes the sample of a new release.
+"""
+
+import contextlib
+import functools
+import json
+import subprocess
+import sys
+from pathlib import Path
+from urllib.parse import quote
+
+import sidecar
+from sidecar import FILES, NET, Sidecar, compare, finish, run, until, version_of
+
+BINARY = str(Path(sys.argv[2]).resolve())
+SETTINGS = {"CLIENT_PORT": "8081", "DRAIN_TIMEOUT": "0s"}
+NODE, PEER = 1, 2
+AWAITING_PEER = {"SERVICE_DNS_NAME": f"{NET}.{NODE},{NET}.{PEER}", "READY_TIMEOUT": "1h"}
+
+# What the samples hold, so these must not change. None deletes a key.
+VALUES = {"text": b"first", "clé": b"two\nlines", "bytes": bytes(range(256)), "empty": b"", "folder/inner": b"1", "goes": b"soon"}
+CHANGES = {"text": b"second", "goes": None, "folder/last": b"2"}
+
+require = functools.partial(sidecar.require, "samples")
+
+
+def on_volume(folder):
+    return {"SNAPSHOT_FILE": str(folder / "map")}
+
+
+@contextlib.contextmanager
+def ready_node(settings=None):
+    with Sidecar(BINARY, NODE, SETTINGS | (settings or {})) as node:
+        assert until(lambda: node.status("GET", "/readyz") == 200), node.stop()
+        yield node
+
+
+def command(node, *arguments, stdin=b""):
+    code, output, complaint = run(BINARY, [*arguments, "--server", f"{node.ip}:8081"], stdin=stdin)
+    assert code == 0, complaint
+    return output
+
+
+def apply(node, changes):
+    for key, value in changes.items():
+        assert node.status("DELETE" if value is None else "PUT", f"/map/app/{quote(key)}", value) in (201, 204)
+
+
+def check_values(name, node, expected):
+    responses = {key: node.request("GET", f"/map/app/{quote(key)}") for key in expected}
+    compare(name, expected, {key: None if status == 404 else body for key, (status, body) in responses.items()})
+
+
+def problems_of(node):
+    """Without `clock_offset`, since this machine's clock may be behind that of the sample's writer."""
+    names = [line.partition(":")[0] for line in node.request("GET", "/problems")[1].decode().splitlines()]
+    return [name for name in names if "clock_offset" not in name]
+
+
+def versions_of(node):
+    return {key: node.header(f"/map/app/{quote(key)}", "ETag") for key, value in (VALUES | CHANGES).items() if value is not None}
+
+
+# --- each kind of file: how a release writes it, and what a new binary must make of it ---------------------------------
+
+
+def write_export(folder):
+    with ready_node() as node:
+        apply(node, VALUES)
+        (folder / "export").write_bytes(command(node, "export"))
+
+
+def check_export(folder):
+    with ready_node() as node:
+        command(node, "import", stdin=(folder / "export").read_bytes())
+        check_values("export: all values are imported", node, VALUES)
+
+
+def write_ttl_and_default(folder):
+    (folder / "defaults").mkdir()
+    (folder / "defaults/greeting").write_text("hello")
+
+    with ready_node({"DEFAULTS_DIR": str(folder / "defaults")}) as node:
+        command(node, "put", "expiring", "value", "--ttl", "1h")
+        (folder / "export").write_bytes(command(node, "export"))
+
+
+def check_ttl_and_default(folder):
+    with ready_node({"DEFAULTS_DIR": str(folder / "defaults")}) as node:
+        command(node, "import", stdin=(folder / "export").read_bytes())
+        lines = {line["key"]: line for line in map(json.loads, command(node, "export").splitlines())}
+
+    compare("export: a ttl of an hour is kept", 1, round(int(lines["expiring"]["ttl"].removesuffix("ms")) / 3_600_000))
+    compare("export: a default stays one", True, lines["greeting"].get("default"))
+
+
+def write_changes(node, folder):
+    """With a value that has expired, and one that expires only after it was saved."""
+    command(node, "put", "app/expired", "value", "--ttl", "1s")
+    assert until(lambda: node.status("GET", "/map/app/expired") == 404)
+    command(node, "put", "app/expiring", "value", "--ttl", "1m")
+
+    apply(node, CHANGES)
+    (folder / "versions.json").write_text(json.dumps(versions_of(node)))
+
+
+def write_snapshot(folder):
+    with ready_node(on_volume(folder)) as node:
+        apply(node, VALUES)
+        write_changes(node, folder)
+
+
+def write_journal(folder):
+    with ready_node(on_volume(folder)) as node:
+        apply(node, VALUES)
+
+    # A killed node writes no snapshot, so only the journal has the changes.
+    with ready_node(on_volume(folder)) as node:
+        write_changes(node, folder)
+        journal = folder / "map.journal"
+        assert until(lambda: journal.exists() and b"\nrevision " in journal.read_bytes().partition(b"folder/last")[2])
+        node.crash()
+
+    assert b"folder/last" not in (folder / "map").read_bytes()
+
+
+def check_restore(folder):
+    with ready_node(on_volume(folder)) as node:
+        compare(f"{folder.name}: the files are accepted", [], problems_of(node))
+        check_values(f"{folder.name}: the values are back, and no deleted one", node, VALUES | CHANGES)
+        compare(f"{folder.name}: so are their versions", json.loads((folder / "versions.json").read_text()), versions_of(node))
+
+        # Whether its time is up depends on this machine's clock.
+        for key in ["expired", "expiring"]:
+            is_lasting = not node.header(f"/map/app/{key}", "Ttl") and node.status("GET", f"/map/app/{key}") != 404
+            compare(f"{folder.name}: the {key} value has not become a lasting one", False, is_lasting)
+
+
+def write_unready(folder):
+    with Sidecar(BINARY, NODE, SETTINGS | on_volume(folder) | AWAITING_PEER) as node:
+        assert until(lambda: node.status("PUT", "/map/early", b"value") == 201)
+        assert until(lambda: any(it.exists() and b"early" in it.read_bytes() for it in [folder / "map", folder / "map.journal"]))
+        node.crash()
+
+
+def check_unready(folder):
+    marker = folder / "map.unready"
+
+    with Sidecar(BINARY, NODE, SETTINGS | on_volume(folder) | AWAITING_PEER) as node:
+        require("unready: the marked files are read", until(lambda: node.stats()["keys"] == "1"))
+        compare("unready: the marker stays while the node lacks the map", True, marker.exists())
+
+        # A peer that lists only itself has the map at once.
+        with Sidecar(BINARY, PEER, SETTINGS):
+            require("unready: the node removes the marker once it has the map", until(lambda: not marker.exists()))
+
+
+def write_damage(folder):
+    (folder / "map").write_text("not a snapshot")
+
+    with ready_node(on_volume(folder)) as node:
+        assert until((folder / "map.rejected").exists)
+        node.crash()
+
+
+def check_damage(folder):
+    with ready_node(on_volume(folder)) as node:
+        compare("damage: the node reports it", ["snapshot_set_aside"], problems_of(node))
+    compare("damage: a clean stop removes the marker", False, (folder / "map.damage").exists())
+
+
+def write_mirror(folder, *options):
+    with ready_node() as node:
+        apply(node, VALUES)
+        command(node, "mirror", "app/", folder, "--once", *options)
+
+
+def check_mirror(folder, *options):
+    def files():
+        return {key: (folder / key).read_bytes() if (folder / key).exists() else None for key in VALUES | CHANGES}
+
+    compare(f"{folder.name}: the sample has the old files", VALUES, files())
+
+    with ready_node() as node:
+        apply(node, VALUES)
+        apply(node, CHANGES)
+        command(node, "mirror", "app/", folder, "--once", *options)
+
+    compare(f"{folder.name}: the mirror continues the folder", VALUES | CHANGES, files())
+
+
+# The folder in a sample, the first release that has it, its two functions, and their further arguments.
+KINDS = [
+    ("export", (0, 1, 0), write_export, check_export),
+    ("export-with-ttl-and-default", (0, 2, 0), write_ttl_and_default, check_ttl_and_default),
+    ("snapshot", (0, 2, 0), write_snapshot, check_restore),
+    ("journal", (0, 3, 0), write_journal, check_restore),
+    ("unready", (0, 4, 0), write_unready, check_unready),
+    ("damage", (0, 4, 0), write_damage, check_damage),
+    ("mirror", (0, 4, 0), write_mirror, check_mirror),
+    ("plain-mirror", (0, 5, 0), write_mirror, check_mirror, "--plain-files"),
+]
+
+
+def sample_of(release):
+    """An archive, since git keeps neither empty folders nor the modes of files."""
+    return Path(__file__).parent / "samples" / f"{'.'.join(map(str, release))}.tar.gz"
+
+
+def write_sample(release):
+    for name, since, write, _, *arguments in KINDS:
+        if release >= since:
+            (FILES / name).mkdir()
+            write(FILES / name, *arguments)
+
+    with sample_of(release).open("xb") as sample:
+        subprocess.run(["tar", "--create", "--gzip", "--numeric-owner", "--directory", FILES, "."], stdout=sample, check=True)
+
+
+def check_sample(release):
+    subprocess.run(["tar", "--extract", "--touch", "--no-same-owner", "--file", sample_of(release), "--directory", FILES], check=True)
+
+    for name, since, _, check_files, *arguments in KINDS:
+        if release >= since:
+            check_files(FILES / name, *arguments)
+    finish("samples")
+
+
+if sys.argv[1] == "--write":
+    write_sample(version_of(BINARY))
+else:
+    check_sample(tuple(map(int, sys.argv[1].split("."))))
