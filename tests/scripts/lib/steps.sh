@@ -7,7 +7,9 @@ results=$(mktemp -d)
 mkdir -p "$logs"
 touch "$results"/{counts,report,failures}
 is_verbose=false
-background=()
+
+# The process of each `meanwhile`, by the name of its last step.
+declare -A background=()
 
 # The exit code of a step that has nothing to test in this checkout.
 not_applicable=77
@@ -161,20 +163,26 @@ run() {
 
 # With job control the steps get a process group that clean_up can end, and do not inherit an ignored SIGINT.
 meanwhile() {
+    local last=${*: -1}
+
     set -m
     {
         [ -z "${niceness:-}" ] || renice -n "$niceness" -p $BASHPID >/dev/null
         run "$@"
     } &
     set +m
-    background+=($!)
+    background[${last%% *}]=$!
 }
 
-# finish: waits for the steps in the background.
+# finish [NAME]...: waits for all steps in the background, or for these, each of which is the last of a `meanwhile`.
 finish() {
-    local pid
-    for pid in "${background[@]}"; do wait "$pid" || record FAILED background 0 "steps were aborted with exit code $?" 0 1 0; done
-    background=()
+    local name
+    [ $# -gt 0 ] || set -- "${!background[@]}"
+
+    for name in "$@"; do
+        wait "${background[$name]}" || record FAILED background 0 "steps were aborted with exit code $?" 0 1 0
+        unset "background[$name]"
+    done
 }
 
 # verdict: prints the report and the last line, and fails if a test did.
