@@ -80,7 +80,9 @@ impl SealedStream {
 
     fn read_proof_if_due(&mut self, socket: &mut PeerSocket) -> io::Result<()> {
         if let Unproven(_) = self.session.state() {
-            self.receive_frame(socket, None, None).map_err(|_| SealFailure::Unproven)?;
+            self.receive_frame(socket, None, None).map_err(|error| SealFailure::Unproven {
+                has_timed_out: error.kind() == ErrorKind::TimedOut,
+            })?;
         }
         Ok(())
     }
