@@ -49,6 +49,9 @@ last_copy() {
 cache() {
     mutation "DNS cache: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::dns_cache
 }
+joining() {
+    mutation "joining: $1" "src/core/$2" "${@:3}" --test core_tests -- scenarios::joining scheduler::introductions
+}
 replacement() {
     mutation "the wait for a replacement: $1" src/core/gossip/drain.rs "${@:2}" --test core_tests scenarios::drain
 }

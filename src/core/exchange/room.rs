@@ -86,7 +86,7 @@ impl Room {
         }
     }
 
-    fn is_peer_outgrown(&self, store: &Store) -> bool {
+    pub fn is_peer_outgrown(&self, store: &Store) -> bool {
         self.peer_size.is_some_and(|peer| store.size().has_outgrown(peer))
     }
 

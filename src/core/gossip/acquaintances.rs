@@ -4,6 +4,9 @@
 //! An *acquaintance* is a pod that DNS does not list, but that has called us or that a peer has
 //! named.
 //!
+//! Pods that meet in a [join](super::join) are members at once. Any other acquaintance is called
+//! only if DNS is evidently out of date.
+//!
 //! A cached DNS answer can be older than a whole roll-out, so pods that have met keep calling each
 //! other for a limited time. Further contact does not prolong that time: staging and production
 //! often share a `CLUSTER` name, and one reused address must not join the two groups for good.
@@ -21,21 +24,18 @@ const MAX_PROCESSES: usize = 1024;
 /// All lists have the oldest first.
 pub(super) struct Acquaintances<P> {
     unlisted: Vec<Acquaintance<P>>,
-    /// The ids of the processes that this node has been in contact with.
-    processes: VecDeque<(u32, Contact)>,
+    /// The processes that this node has been in contact with.
+    processes: VecDeque<Contact>,
     lifetime_ms: u64,
 }
 
 struct Acquaintance<P> {
     address: P,
-    /// Whether the pod has called us or responded to us, and was not just named by a peer.
-    is_met: bool,
     standing: Standing,
     /// A proxy keeps calling us, but never answers a call. The back-off keeps its address from
     /// becoming a member again with each of its calls.
     back_off: BackOff,
-    /// One lifetime after the first contact. From then on the address is neither called nor named
-    /// to others.
+    /// One lifetime after the first contact. From then on the address is not called.
     expires_ms: u64,
     /// One lifetime after the latest contact. An expired record is kept until then, so that the
     /// next contact is not mistaken for the first.
@@ -48,17 +48,20 @@ enum Standing {
     /// To be called if DNS turns out to omit this pod or to list no usable peers, or if this node
     /// drains.
     Candidate,
+    /// Called only because of a join, the pod's or ours.
+    Joined,
     Contacted,
     /// Our calls have failed. A call from the address makes it a candidate again.
     Silent,
 }
 
-/// The closest contact that this node has had with a process.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Contact {
-    /// It has called us, but has never responded to a call of ours.
-    Called,
-    Responded,
+/// The contact that this node has had with one process.
+#[derive(Clone, Copy)]
+pub(super) struct Contact {
+    node: u32,
+    pub has_responded: bool,
+    /// Whether it has called us as a new pod does.
+    pub has_joined: bool,
 }
 
 // Unlisted pods.
@@ -79,7 +82,6 @@ impl<P: Copy + Ord> Acquaintances<P> {
     /// Notes that the pod at this address has called us, or has responded to us.
     pub fn note_met(&mut self, address: P, now_ms: u64) {
         let acquaintance = self.note(address, now_ms);
-        acquaintance.is_met = true;
         if acquaintance.standing == Standing::Silent {
             acquaintance.standing = Standing::Candidate;
         }
@@ -89,16 +91,27 @@ impl<P: Copy + Ord> Acquaintances<P> {
     /// caller may be its replacement. The node exits soon, so it cannot join two groups for good.
     pub fn call_back(&mut self, address: P, now_ms: u64) {
         let acquaintance = self.note(address, now_ms);
-        acquaintance.is_met = true;
         acquaintance.standing = Standing::Contacted;
         acquaintance.expires_ms = acquaintance.forgotten_ms;
     }
 
-    /// Our own call has reached this address, so we may name it to others.
-    pub fn record_response(&mut self, address: P) {
-        if let Some(acquaintance) = self.find(address) {
-            acquaintance.is_met = true;
+    /// Starts a fresh record, since any earlier one is about a former pod at this address.
+    pub fn note_new_pod(&mut self, address: P, now_ms: u64) {
+        self.unlisted.retain(|acquaintance| acquaintance.address != address);
+        self.admit(address, now_ms);
+    }
+
+    /// Makes an address a peer for the rest of its time, unless our calls to it have failed.
+    pub fn admit(&mut self, address: P, now_ms: u64) {
+        let acquaintance = self.note(address, now_ms);
+        if acquaintance.standing == Standing::Candidate {
+            acquaintance.standing = Standing::Joined;
         }
+    }
+
+    /// Whether nothing but a join speaks for this address.
+    pub fn has_only_joined(&self, address: P) -> bool {
+        self.unlisted.iter().any(|pod| pod.address == address && pod.standing == Standing::Joined)
     }
 
     pub fn mark_silent(&mut self, address: P, now_ms: u64) {
@@ -110,7 +123,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
 
     pub fn contact_candidates(&mut self) {
         for acquaintance in &mut self.unlisted {
-            if acquaintance.standing == Standing::Candidate {
+            if acquaintance.standing != Standing::Silent {
                 acquaintance.standing = Standing::Contacted;
             }
         }
@@ -130,23 +143,13 @@ impl<P: Copy + Ord> Acquaintances<P> {
     /// The addresses to treat as peers.
     pub fn contacted(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
         self.unexpired(now_ms)
-            .filter(|acquaintance| acquaintance.standing == Standing::Contacted)
+            .filter(|pod| matches!(pod.standing, Standing::Joined | Standing::Contacted))
             .filter(move |acquaintance| now_ms >= acquaintance.back_off.until_ms())
             .map(|acquaintance| acquaintance.address)
     }
 
-    /// The addresses to name to other nodes, newest first. An address that we know only from a peer
-    /// is not passed on.
-    pub fn met(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
-        self.unexpired(now_ms)
-            .filter(|acquaintance| acquaintance.is_met)
-            .filter(|acquaintance| acquaintance.standing != Standing::Silent)
-            .map(|acquaintance| acquaintance.address)
-    }
-
-    /// Newest first.
     fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = &Acquaintance<P>> {
-        self.unlisted.iter().rev().filter(move |acquaintance| now_ms < acquaintance.expires_ms)
+        self.unlisted.iter().filter(move |acquaintance| now_ms < acquaintance.expires_ms)
     }
 
     fn find(&mut self, address: P) -> Option<&mut Acquaintance<P>> {
@@ -174,7 +177,6 @@ impl<P: Copy + Ord> Acquaintances<P> {
         let expires_ms = now_ms + self.lifetime_ms;
         self.unlisted.push(Acquaintance {
             address,
-            is_met: false,
             standing: Standing::Candidate,
             back_off: BackOff::default(),
             expires_ms,
@@ -185,31 +187,35 @@ impl<P: Copy + Ord> Acquaintances<P> {
 
 // Processes, by whose ids a newcomer is recognised.
 impl<P> Acquaintances<P> {
-    /// Returns whether this is the first contact of any kind.
-    pub fn note_caller(&mut self, node: u32) -> bool {
-        self.note_process(node, Contact::Called).is_none()
+    /// Returns the contact before this call, if there was any.
+    pub fn note_caller(&mut self, node: u32, has_joined: bool) -> Option<Contact> {
+        self.note_process(Contact { node, has_responded: false, has_joined })
     }
 
     /// Returns whether the process has responded for the first time.
     pub fn note_responder(&mut self, node: u32) -> bool {
-        self.note_process(node, Contact::Responded) != Some(Contact::Responded)
+        let earlier = self.note_process(Contact { node, has_responded: true, has_joined: false });
+        earlier.is_none_or(|earlier| !earlier.has_responded)
     }
 
     /// Whether a process has called us that none of our own calls has reached.
     pub fn has_unreached_caller(&self) -> bool {
-        self.processes.iter().any(|&(_, contact)| contact == Contact::Called)
+        self.processes.iter().any(|contact| !contact.has_responded)
     }
 
-    /// Returns the closest contact before this one.
-    fn note_process(&mut self, node: u32, contact: Contact) -> Option<Contact> {
-        let index = self.processes.iter().rposition(|&(id, _)| id == node);
-        let removed = index.and_then(|index| self.processes.remove(index));
-        let earlier = removed.map(|(_, earlier)| earlier);
+    /// Returns the contact before this one.
+    fn note_process(&mut self, mut contact: Contact) -> Option<Contact> {
+        let index = self.processes.iter().rposition(|earlier| earlier.node == contact.node);
+        let earlier = index.and_then(|index| self.processes.remove(index));
+        if let Some(earlier) = earlier {
+            contact.has_responded |= earlier.has_responded;
+            contact.has_joined |= earlier.has_joined;
+        }
 
         if self.processes.len() == MAX_PROCESSES {
             self.processes.pop_front();
         }
-        self.processes.push_back((node, contact.max(earlier.unwrap_or(contact))));
+        self.processes.push_back(contact);
         earlier
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! An exchange counts as *slow* once it has taken much longer than the previous exchange with its
 //! peer. A slow exchange goes on, but frees its slot, so that a few dead peers do not delay the
-//! exchanges with the other peers.
+//! exchanges with the other peers. A call to a peer that has failed or drained takes no such slot in
+//! the first place, and only a few of those calls are open at a time.
 
 use super::member::{Member, Priority};
 
@@ -11,6 +12,13 @@ const MAX_ON_TIME: usize = 4;
 
 /// How many slow exchanges may be open in addition.
 const MAX_SLOW: usize = 4;
+
+/// How many of the additional exchanges may go to peers that have failed or drained.
+const MAX_TO_UNAVAILABLE: usize = MAX_SLOW / 2;
+
+/// An untried address is called only while fewer exchanges than this are open with peers that may
+/// not answer. So however many dead addresses DNS lists, one unreserved slot is left for the others.
+const MAX_IN_DOUBT: usize = MAX_OPENED - RESERVED_FOR_DELIVERIES - 1;
 
 /// The most exchanges that a node has open at a time.
 pub const MAX_OPENED: usize = MAX_ON_TIME + MAX_SLOW;
@@ -44,6 +52,31 @@ pub(super) struct OpenCall<P> {
     pub began_ms: u64,
     slow_at_ms: u64,
     pub is_slow: bool,
+    prospect: Prospect,
+}
+
+/// What was known of a peer when a call to it began.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Prospect {
+    /// It has responded, is a new pod that has called us, or was named to us during our join.
+    Answers,
+    Untried,
+    /// It has failed or drained.
+    Unavailable,
+}
+
+impl Prospect {
+    fn of<P>(member: &Member<P>) -> Self {
+        if member.wanted == Some(Priority::Join) {
+            Self::Answers
+        } else if member.is_unavailable() {
+            Self::Unavailable
+        } else if member.is_alive() || member.joined_ms.is_some() {
+            Self::Answers
+        } else {
+            Self::Untried
+        }
+    }
 }
 
 /// Why an exchange was opened.
@@ -67,6 +100,7 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
             began_ms: now_ms,
             slow_at_ms: now_ms + self.timeout_ms(member),
             is_slow: false,
+            prospect: Prospect::of(member),
         });
     }
 
@@ -88,16 +122,33 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     }
 
     /// Whether no exchange is open, except for at most one that is slow.
-    pub fn are_idle(&self) -> bool {
+    fn are_idle(&self) -> bool {
         self.open.len() <= 1 && self.on_time().next().is_none()
     }
 
-    pub fn is_occupied(&self, peer: &P) -> bool {
-        self.open.iter().any(|call| call.peer == *peer)
+    /// Whether an exchange with this member may begin.
+    pub fn has_room_for(&self, member: &Member<P>, purpose: Purpose) -> bool {
+        if self.open.iter().any(|call| call.peer == member.address) {
+            return false;
+        }
+
+        let to_unavailable = self.count(Prospect::Unavailable);
+        let in_doubt = to_unavailable + self.count(Prospect::Untried);
+
+        match (purpose, Prospect::of(member)) {
+            // Calls that may well fail must not crowd out the rounds.
+            (Purpose::Wanted(Priority::Spare), _) if !member.is_alive() => self.are_idle(),
+            (_, Prospect::Untried | Prospect::Unavailable) if in_doubt >= MAX_IN_DOUBT => false,
+            (_, Prospect::Unavailable) => {
+                to_unavailable < MAX_TO_UNAVAILABLE && self.additional() < MAX_SLOW
+            }
+            (Purpose::Wanted(Priority::News), _) => self.taken_slots() < MAX_ON_TIME,
+            _ => self.has_unreserved_room(),
+        }
     }
 
-    pub fn has_room_for_delivery(&self) -> bool {
-        self.taken_slots() < MAX_ON_TIME
+    fn count(&self, prospect: Prospect) -> usize {
+        self.open.iter().filter(|call| call.prospect == prospect).count()
     }
 
     /// Whether an exchange other than a delivery may begin.
@@ -106,8 +157,15 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     }
 
     fn taken_slots(&self) -> usize {
-        let slow = self.open.iter().filter(|call| call.is_slow).count();
-        self.open.len() - slow.min(MAX_SLOW)
+        self.open.len() - self.additional().min(MAX_SLOW)
+    }
+
+    /// How many exchanges are slow, or are expected to be.
+    fn additional(&self) -> usize {
+        self.open
+            .iter()
+            .filter(|call| call.is_slow || call.prospect == Prospect::Unavailable)
+            .count()
     }
 
     /// The exchanges that are not slow.

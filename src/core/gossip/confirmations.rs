@@ -35,7 +35,7 @@ pub struct Replication {
 pub enum ReplicaCount {
     /// This many, no matter which.
     AtLeast(usize),
-    /// Every pod that DNS lists.
+    /// Every pod that DNS lists, or that has joined.
     All,
     /// The pods that are serving, and those that answer, unless they have drained.
     Ready,
@@ -80,8 +80,13 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
 
         // A pod that reaches nobody cannot tell whether the others are dead or it is cut off,
         // unless they have said that they were leaving.
-        let has_holder = members.all().iter().any(|member| self.include(member));
-        is_list_known && (has_holder || members.have_all_left(now_ms))
+        let is_reached = |member: &Member<P>| {
+            let is_starting =
+                member.staying_process().is_some() && !self.counts_as_ready(member, now_ms);
+            self.include(member) || is_starting
+        };
+        let reaches_peer = members.all().iter().any(is_reached);
+        is_list_known && (reaches_peer || members.have_all_left(now_ms))
     }
 
     /// How many other nodes count as holders, if `wanted` are needed.
@@ -107,8 +112,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
             .filter(|member| !self.include(member) || self.members.needs_probe(member))
             .filter(move |member| match wanted {
                 ReplicaCount::Ready => self.counts_as_ready(member, now_ms),
-                // An unlisted member is waited for only while it responds.
-                _ => member.is_listed || member.staying_process().is_some(),
+                _ => member.is_listed || (!member.seems_gone() && self.may_have_joined(member)),
             })
             .map(|member| member.address)
     }
@@ -117,7 +121,11 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
     /// room. At least one holder is needed, even if all members are draining too.
     pub fn have_taken_over(&self) -> bool {
         let needs_no_more = |member: &Member<P>| {
-            member.is_draining() || self.has_taken_what_fits(member) || self.include(member)
+            let has_vanished = !member.is_listed && member.is_suspect();
+            member.is_draining()
+                || has_vanished
+                || self.has_taken_what_fits(member)
+                || self.include(member)
         };
         let members = self.members.all();
         match self.count(DRAIN_CONFIRMATIONS) {
@@ -157,7 +165,8 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
     fn counts_as_ready(&self, member: &Member<P>, now_ms: u64) -> bool {
         let members = self.members;
         if !member.is_suspect() {
-            return !member.is_draining();
+            let is_in_group = member.is_listed || self.may_have_joined(member);
+            return is_in_group && !member.is_draining() && !self.is_stalled(member, now_ms);
         }
 
         // After a roll-out, a DNS cache lists pods that had left before this pod could meet them.
@@ -168,6 +177,23 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
             is_group_mixed && member.process.is_none() && self.may_ready_list_predate_us(now_ms);
 
         members.may_be_serving(member, now_ms) && !is_assumed_to_have_left
+    }
+
+    /// Whether an unlisted member may be serving. A pod that is still fetching the map is not, and
+    /// gets the write in its join. Until our own join is over, a pod may have joined without us.
+    fn may_have_joined(&self, member: &Member<P>) -> bool {
+        let is_unknown = member.process.is_none() && !self.members.has_joined();
+        member.has_caught_up || is_unknown || self.members.discovery.lists_as_ready(member.address)
+    }
+
+    /// Whether the member has no room for the map, and serves nobody. Both the pod, after the
+    /// request, and Kubernetes must say so: a pod may stop waiting for room at any time.
+    fn is_stalled(&self, member: &Member<P>, now_ms: u64) -> bool {
+        let stalled_at = member.staying_process().and_then(|process| process.stalled_at);
+        let is_after_request =
+            |call: Question| call.revision >= self.revision && call.call >= self.first_call;
+
+        stalled_at.is_some_and(is_after_request) && !self.members.may_be_serving(member, now_ms)
     }
 
     /// Whether the list of serving pods may be from before this node joined the group.

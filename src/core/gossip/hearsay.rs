@@ -28,7 +28,7 @@ pub(super) fn complete_identity<P: Address>(
     let all = members.all().iter();
     let unheard = all.clone().filter(is_unanswering).chain(all.filter(is_untried));
 
-    let unexplained = unheard.filter(|member| members.may_be_serving(member, now_ms));
+    let unexplained = unheard.filter(|member| !members.has_left(member, now_ms));
 
     // A pod's tombstone TTL counts until its drain is known, even if DNS has dropped the pod.
     let is_silent = |&address: &P| members.get(address).is_none_or(Member::is_failing);

@@ -14,6 +14,7 @@
 //! | slow | an exchange or an `ack` was overdue, and no call of ours has succeeded since |
 //! | draining | the peer is shutting down, or is a guest |
 //! | unavailable | failing or draining |
+//! | seems gone | suspect or draining |
 
 use crate::core::exchange::{NewsAgreement, Summary};
 use crate::core::store::{Holder, KnownToHave, Size};
@@ -67,11 +68,21 @@ pub struct Member<P> {
     pub(super) is_said_to_drain: bool,
     pub(super) balancing: Balancing,
 
+    // Its join, and ours.
+    /// When a new pod first called us from the address.
+    pub(super) joined_ms: Option<u64>,
+    /// Whether the pod has been seen with the map, or degraded, and so may be serving by now.
+    pub(super) has_caught_up: bool,
+    /// How many exchanges of our own [join](super::join) the peer has had.
+    pub(super) join_exchanges: u8,
+    /// Whether a peer has named the address during our join, and no pod has answered there since.
+    pub(super) is_named: bool,
+
     // When to call.
     /// The priority of an exchange that is wanted with this particular member, and has not begun
     /// yet.
     pub(super) wanted: Option<Priority>,
-    /// What our last call asked about.
+    /// What our last call asked about. The default if the pod that is there now was never called.
     pub(super) asked: Question,
     pub(super) back_off: BackOff,
     /// How many incomplete exchanges in a row have moved no record.
@@ -123,6 +134,9 @@ pub(super) enum Priority {
     Spare,
     /// As soon as there is room beside the news.
     Soon,
+    /// Our join waits for a pod that is known to be there. That pod goes before the untried
+    /// addresses, since it can tell which of those have left.
+    Join,
     /// The member lacks news that no link can carry.
     News,
 }
@@ -158,6 +172,10 @@ impl<P> Member<P> {
             process: None,
             is_said_to_drain: false,
             balancing: Balancing::default(),
+            joined_ms: None,
+            has_caught_up: false,
+            join_exchanges: 0,
+            is_named: false,
             wanted: None,
             asked: Question::default(),
             back_off: BackOff::default(),
@@ -169,12 +187,41 @@ impl<P> Member<P> {
         }
     }
 
+    /// Records the first call of the new pod with this process id. Unless our own calls have reached
+    /// that pod already, all that they have shown is about a former pod at the address.
+    pub(super) fn record_new_pod(&mut self, node: u32, now_ms: u64) {
+        self.joined_ms = Some(now_ms);
+        if self.node() == Some(node) {
+            return;
+        }
+
+        if !self.is_untried() {
+            self.want(Priority::Soon);
+        }
+        self.asked = Question::default();
+        self.health = Health::Untried;
+        self.process = None;
+        self.has_caught_up = false;
+    }
+
+    /// Records that a peer has named the address during our join. That makes up for our calls so
+    /// far, which may have come before the pod had started.
+    pub(super) fn record_named(&mut self) {
+        self.is_named = true;
+        self.asked = Question::default();
+        self.back_off.reset();
+        self.want(Priority::Join);
+    }
+
     pub(super) fn record_success(&mut self, response: u64, summary: &Summary) {
         self.health = Health::Alive { response };
         self.refused_at_ms = None;
         self.has_hung_up = false;
+        self.is_named = false;
         self.back_off.reset();
         self.asked.revision = self.asked.revision.max(summary.revision);
+        self.has_caught_up |=
+            matches!(summary.claim_of_peer(), Claim::Whole | Claim::Degraded { .. });
 
         self.news = summary.news;
         match summary.news {
@@ -289,6 +336,11 @@ impl<P> Member<P> {
         self.is_failing() || self.is_draining()
     }
 
+    /// Like [`Self::is_unavailable`], except that a call from the member makes up for a failure.
+    pub(super) fn seems_gone(&self) -> bool {
+        self.is_suspect() || self.is_draining()
+    }
+
     /// The member's process, if our last successful call brought us all that the process had.
     pub(super) fn fetched_process(&self) -> Option<&Process> {
         self.process.as_deref().filter(|process| process.has_given_all)
@@ -327,7 +379,7 @@ impl<P> Member<P> {
 
     /// Whether the peer can be relied on to pass news on. A peer that was never called can.
     pub(super) fn may_forward(&self) -> bool {
-        !self.is_leaf && !self.is_slow && !self.is_failing()
+        !self.is_leaf && !self.is_slow && !self.is_failing() && !self.is_said_to_drain
     }
 }
 
@@ -361,6 +413,8 @@ pub struct Process {
     pub(super) holder: Option<Holder>,
     /// See [`Summary::outgrown_by`].
     pub(super) outgrown_size: Option<Size>,
+    /// That call, if it has found the process [stalled](Summary::is_peer_stalled).
+    pub(super) stalled_at: Option<Question>,
     /// Whether that call brought us everything that the process had.
     has_given_all: bool,
     /// The number of the latest call that did so; 0 if none has.
@@ -427,6 +481,8 @@ impl Process {
         self.is_full = summary.peer_is_full;
         self.holder = summary.reported_holder;
         self.outgrown_size = summary.outgrown_by;
+        self.stalled_at =
+            summary.is_peer_stalled.then_some(Question { call, revision: summary.revision });
         self.has_given_all = summary.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 

@@ -13,6 +13,7 @@ mod discovery;
 mod own_address;
 mod member;
 mod acquaintances;
+mod join;
 mod departures;
 mod members;
 mod tombstone_ttls;

@@ -273,7 +273,8 @@ impl Recovery {
 
         let keeps_in_touch = (summary.is_complete() && summary.is_confirmed_by_peer)
             || summary.keeps_in_touch_despite_room;
-        if keeps_in_touch && standing != Standing::Bystander {
+        let is_in_touch = keeps_in_touch && standing != Standing::Bystander;
+        if is_in_touch {
             self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
             self.shortest_ttl_ms =
                 members.tombstone_ttls.shortest_ms(self.settings.tombstone_ttl_ms);
@@ -287,8 +288,10 @@ impl Recovery {
                 returning.record_exchange(members, standing, summary) == ReturnStatus::Over
             }
             State::Present { .. } => true,
-            // A new node counts as isolated until a call of its own has succeeded.
-            State::New => has_called_listed && summary.is_conclusive(),
+            // A new node counts as isolated until a call of its own has succeeded. A draining
+            // peer does not end that, so the node would at once withhold the keys that it has fetched.
+            State::New if summary.peer_is_draining => false,
+            State::New => is_in_touch || (has_called_listed && summary.is_conclusive()),
         };
         if !is_present {
             return;

@@ -134,8 +134,9 @@ impl<P: Copy + Ord> Rounds<P> {
     /// Takes the next free peer from the cycle. If no peer is free, the round ends.
     fn use_try(&mut self, members: &Members<P>, calls: &OpenCalls<P>, now_ms: u64) -> Option<P> {
         let is_free = |peer: &P| {
-            let is_rested = |member: &Member<P>| now_ms >= member.back_off.until_ms();
-            members.get(*peer).is_some_and(is_rested) && !calls.is_occupied(peer)
+            members.get(*peer).is_some_and(|member| {
+                now_ms >= member.back_off.until_ms() && calls.has_room_for(member, Purpose::Round)
+            })
         };
 
         let mut peer = std::iter::from_fn(|| self.cycle.pop()).find(is_free);

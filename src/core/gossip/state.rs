@@ -41,7 +41,12 @@ impl<P: Address> GossipState<'_, P> {
         if self.members.stays_alone() {
             self.recovery.note_alone();
         }
-        self.lifecycle.poll_readiness(self.members, uptime_ms)
+
+        let ready = self.lifecycle.poll_readiness(self.members, uptime_ms);
+        if self.lifecycle.is_ready() {
+            self.members.advance_join();
+        }
+        ready
     }
 
     /// Returns what [`Exchange::initiate`] needs for a call to `peer`.
@@ -67,7 +72,10 @@ impl<P: Address> GossipState<'_, P> {
         let member = exchange.has_called_member().then_some(peer);
 
         record_hearsay(exchange, self.members, peer, uptime_ms);
-        self.members.tombstone_ttls.record(peer, summary, store.expiry.own_ttl_ms(), uptime_ms);
+        // The TTL of a Job that is killed would hold up the purge for an hour.
+        if !self.members.has_only_joined(peer) {
+            self.members.tombstone_ttls.record(peer, summary, store.expiry.own_ttl_ms(), uptime_ms);
+        }
         self.recovery.record_exchange(self.members, member, summary, uptime_ms);
         self.members.apply_tombstone_ttl(store, uptime_ms);
         let has_clock_jumped =
@@ -91,6 +99,13 @@ impl<P: Address> GossipState<'_, P> {
     /// peer listens. Returns whether the exchange may change whom to call.
     pub fn record_answer(&mut self, caller: P, summary: &Summary, uptime_ms: u64) -> bool {
         self.recovery.record_exchange(self.members, None, summary, uptime_ms);
-        self.members.record_caller(caller, summary, uptime_ms)
+        let concerns_scheduler = self.members.record_caller(caller, summary, uptime_ms);
+
+        // A pod that has the keys of a degraded node says `starting` even while it serves.
+        let inherits_degraded = summary.is_complete() && self.lifecycle.degraded_cause().is_some();
+        if summary.peer_asks_for_addresses && (inherits_degraded || !summary.peer_is_starting) {
+            self.members.update(caller, |member| member.has_caught_up = true);
+        }
+        concerns_scheduler
     }
 }

@@ -48,7 +48,9 @@ impl<P: Copy + Ord> Transitions<P> {
     /// Who has joined, left, kept failing or come back since the last call.
     pub fn take(&mut self, members: &Members<P>, now_ms: u64) -> Vec<(Transition, P)> {
         let mut transitions = Vec::new();
-        for member in members.all() {
+        // DNS goes on listing a pod that has drained, and its silence is no fault.
+        let has_exited = |pod: &Member<P>| pod.is_failing() && members.has_left(pod, now_ms);
+        for member in members.all().iter().filter(|member| !has_exited(member)) {
             transitions.extend(self.follow(member).map(|transition| (transition, member.address)));
         }
 

@@ -137,6 +137,9 @@ fn without_links_the_highest_levels_go_first_and_four_at_a_time() {
 #[test]
 fn late_exchanges_leave_room_for_others_up_to_a_limit() {
     let mut writer = Writer::with_undelivered_write(127);
+    for peer in 1..=127 {
+        writer.pod.succeeds_with(peer, Summary::default());
+    }
 
     assert_eq!(writer.calls_at(1).len(), 4);
     assert_eq!(
@@ -145,6 +148,15 @@ fn late_exchanges_leave_room_for_others_up_to_a_limit() {
         "the next nearest peers are the forwarders now"
     );
     assert!(writer.calls_at(120).is_empty(), "eight are in flight");
+}
+
+#[test]
+fn untried_addresses_get_five_calls_at_a_time() {
+    let mut writer = Writer::with_undelivered_write(127);
+
+    assert_eq!(writer.calls_at(1).len(), 4);
+    assert_eq!(writer.calls_at(51), [65]);
+    assert!(writer.calls_at(120).is_empty());
 }
 
 #[test]

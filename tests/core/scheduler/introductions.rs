@@ -2,7 +2,7 @@
 
 use super::OWN;
 use super::pod::Pod;
-use gossip_sidecar::Summary;
+use gossip_sidecar::{Action, Summary};
 
 impl Pod {
     fn reaches(&mut self, address: u32) {
@@ -22,18 +22,41 @@ impl Pod {
 }
 
 #[test]
-fn a_caller_is_named_to_others_but_contacted_only_once_the_listed_peers_are_gone() {
+fn a_caller_that_is_no_new_pod_is_contacted_and_named_only_once_the_listed_peers_are_gone() {
     let mut pod = Pod::listing(&[OWN, 1, 2]);
     pod.is_called_by(7);
     assert_eq!(pod.peers(), [1, 2]);
-    assert_eq!(pod.names(), [7, 1, 2]);
+    assert_eq!(pod.names(), [1, 2]);
 
     pod.fails_to_reach(1);
     assert_eq!(pod.peers(), [1, 2]);
 
     pod.fails_to_reach(2);
     assert_eq!(pod.peers(), [1, 2, 7]);
+
+    pod.reaches(7);
     assert_eq!(pod.names(), [7]);
+}
+
+#[test]
+fn a_new_pod_is_contacted_and_named_at_once_whatever_a_call_to_the_former_pod_shows() {
+    let mut pod = Pod::listing(&[OWN, 1]);
+    assert!(matches!(pod.next(0), Action::Exchange { peer: 1, .. }));
+
+    for address in [1, 7] {
+        let summary =
+            Summary { peer: Some(address), peer_asks_for_addresses: true, ..Summary::default() };
+        pod.members.record_caller(address, &summary, 100);
+    }
+    pod.now_ms = 500;
+    pod.fails(1);
+
+    assert_eq!(pod.peers(), [1, 7]);
+    assert_eq!(pod.names(), [7, 1]);
+
+    pod.now_ms = 36_000;
+    assert_eq!(pod.peers(), [1, 7]);
+    assert_eq!(pod.names(), [1], "DNS would list a pod of this group by now");
 }
 
 #[test]

@@ -20,7 +20,6 @@ pub(super) struct DeleteRequest {
     resumed_us: u64,
 }
 
-#[derive(Debug)]
 struct ValueAtNode {
     node: usize,
     incarnation: u32,
@@ -141,13 +140,9 @@ impl Simulator {
         let mut rid: Vec<usize> = self.live().filter(is_rid).collect();
         rid.push(node);
 
-        // These checks name only the node that was left out.
-        if !survivors.is_empty() {
-            println!("{key} outlives the DELETE at node {node}: {survivors:?}");
-        }
         match request.deletion.replication().wanted {
-            All => self.check_replicas_all(node, &rid),
-            Ready => self.check_replicas_ready(node, &rid),
+            All => self.check_replicas_all(node, key, &rid),
+            Ready => self.check_replicas_ready(node, key, &rid),
             AtLeast(count) => {
                 rid.retain(|&other| other != node && self.nodes[other].role != Role::Guest);
                 let dead = self.recent_deaths(node).count();

@@ -206,7 +206,7 @@ impl Simulator {
         let seems_to_serve = |&address: &u32| {
             let process = &self.nodes[node_at(address)];
             let is_unnoticed = |died_us| self.now_us < died_us + DEATH_NOTICED_US;
-            process.is_serving() || process.died_serving_us.is_some_and(is_unnoticed)
+            process.is_serving(self.now_us) || process.died_serving_us.is_some_and(is_unnoticed)
         };
         self.listed.iter().copied().filter(seems_to_serve).collect()
     }

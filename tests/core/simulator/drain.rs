@@ -53,6 +53,7 @@ impl Simulator {
         }
 
         self.kill(node);
+        self.close_connections_to(node);
         self.schedule(self.settings.dns_lag_us, Event::Unlist { node });
         true
     }

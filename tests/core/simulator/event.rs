@@ -2,6 +2,7 @@
 
 use super::links::Parcel;
 use super::session::Side;
+use super::turns::Answered;
 use std::cmp::Ordering;
 use std::hash::Hasher;
 
@@ -22,6 +23,8 @@ pub(super) enum Event {
     Arrive { id: u64, to: Side, bytes: Vec<u8>, is_reset: bool },
     /// One side of an exchange notices that it has failed.
     Broken { id: u64, side: Side },
+    /// A responder records an exchange that has ended.
+    Record(Box<Answered>),
     /// A batch of news arrives.
     News(Box<Parcel>),
     /// Something comes back on a link on which a node has sent news.
@@ -66,6 +69,7 @@ impl Event {
             Self::Write => (8, [0, 0]),
             Self::Fault => (9, [0, 0]),
             Self::PollDrain { node, incarnation } => (10, [node as u64, incarnation.into()]),
+            Self::Record(ref answered) => (11, [answered.node as u64, answered.caller.into()]),
             Self::Trouble => (12, [0, 0]),
             Self::Heal => (13, [0, 0]),
             Self::Follow { follower } => (14, [follower as u64, 0]),

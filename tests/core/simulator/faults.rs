@@ -41,7 +41,7 @@ impl Simulator {
     pub fn kill(&mut self, node: usize) {
         self.hang_up(node);
         let process = &mut self.nodes[node];
-        process.died_serving_us = process.is_serving().then_some(self.now_us);
+        process.died_serving_us = process.is_serving(self.now_us).then_some(self.now_us);
         process.is_up = false;
         self.note_death(node);
     }
@@ -85,6 +85,15 @@ impl Simulator {
         self.schedule(0, Event::LookUp { node, incarnation: 0 });
         self.schedule(self.settings.dns_lag_us, Event::List { node });
         node
+    }
+
+    /// Starts a new pod at the address of one that has ended.
+    pub fn join_at(&mut self, node: usize) {
+        assert!(!self.nodes[node].is_up, "address {node} is taken");
+        let follows_drain = self.nodes[node].store.is_draining();
+        self.start(node);
+        self.nodes[node].life.follows_drain = follows_drain;
+        self.schedule(self.settings.dns_lag_us, Event::List { node });
     }
 
     /// Starts and returns the sidecar of a Job, which DNS never lists.
@@ -173,6 +182,7 @@ impl Simulator {
     fn process_that_handles(&self, event: &Event) -> Option<usize> {
         match *event {
             Event::Wake { node, .. } | Event::LookUp { node, .. } => Some(node),
+            Event::Record(ref answered) => Some(answered.node),
             Event::News(ref parcel) => Some(parcel.to),
             Event::Arrive { id, to: side, .. } | Event::Broken { id, side } => {
                 self.node_of(id, side)

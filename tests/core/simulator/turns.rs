@@ -3,7 +3,7 @@
 
 use super::node::Notice;
 use super::session::Side;
-use super::{Simulator, node_at};
+use super::{Event, Simulator, node_at};
 use gossip_sidecar::{
     Exchange, Fresh, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step,
     Summary, answer_about_peers,
@@ -19,6 +19,16 @@ enum TurnEnd {
     Truncated,
     RefusedByPeer(Refusal),
     RefusedByUs(Refusal),
+}
+
+/// An exchange that the responder `node` has ended, and has yet to record.
+#[derive(Debug)]
+pub(super) struct Answered {
+    pub node: usize,
+    incarnation: u32,
+    own_address: u32,
+    pub caller: u32,
+    summary: Summary,
 }
 
 impl Simulator {
@@ -45,7 +55,24 @@ impl Simulator {
         let own_address = session.address;
         self.send(id, side, bytes);
         self.close(id, side);
-        self.finish_as_responder(node, own_address, caller, &exchange.summary());
+
+        let incarnation = self.nodes[node].incarnation;
+        let summary = exchange.summary();
+        self.record_soon(id, Answered { node, incarnation, own_address, caller, summary });
+    }
+
+    fn record_soon(&mut self, id: u64, answered: Answered) {
+        if self.settings.recording_us == 0 {
+            return self.finish_as_responder(&answered);
+        }
+
+        let after_us = self.rng.u64(..self.settings.recording_us);
+        self.schedule(after_us, Event::Record(Box::new(answered)));
+
+        // One thread serves the connection, and reads on only after it has recorded the exchange.
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.connection.arrives_us = self.now_us + after_us;
+        }
     }
 
     /// Appends a whole turn to `bytes`, piece by piece, and returns what follows the turn.
@@ -65,13 +92,12 @@ impl Simulator {
         }
     }
 
-    fn finish_as_responder(
-        &mut self,
-        node: usize,
-        own_address: u32,
-        caller: u32,
-        summary: &Summary,
-    ) {
+    pub(super) fn finish_as_responder(&mut self, answered: &Answered) {
+        let Answered { node, incarnation, own_address, caller, ref summary } = *answered;
+        if !self.is_running(node, incarnation) {
+            return;
+        }
+
         self.note_time(node);
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];

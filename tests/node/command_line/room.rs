@@ -127,7 +127,7 @@ fn a_nearly_full_map_is_a_note_on_every_pod_and_a_refusal_is_logged() {
 
 #[test]
 fn a_pod_without_room_for_the_values_stalls_and_says_why_unless_it_is_told_not_to() {
-    let addresses = Cluster::addresses(4);
+    let addresses = Cluster::addresses(5);
     let large = addresses.start(0, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0]))]);
     large.wait_until_ready();
     large.write("large", vec![b'x'; 200 * KIB]);
@@ -138,6 +138,12 @@ fn a_pod_without_room_for_the_values_stalls_and_says_why_unless_it_is_told_not_t
     };
     let stalled = start_small(1, ("GUEST", "false"));
     stalled.wait_for_log("whose MAX_STORE_BYTES is 64.0 MiB, do not fit into this pod");
+
+    // The second Service holds this pod back too, but neither DNS nor a timeout would help it.
+    let held_back = start_small(4, ("READY_DNS_NAME", &addresses.list_of(&[0])));
+    held_back.wait_for_log("do not fit into this pod");
+    let problems = held_back.client().get("/problems").text();
+    assert!(problems.starts_with("full: ") && !problems.contains("held_back"), "{problems}");
 
     // These two start later, and the guest waits for as long as a pod would.
     start_small(2, ("READY_TIMEOUT", "1s")).wait_until_ready();

@@ -29,7 +29,7 @@ marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
 marks "they are told only once" exchange/mod.rs 'if self.summary.marks_told != level {' 'if self.summary.marks_told.is_none() {'
 
 absence "a guest ends an isolation" gossip/recovery.rs \
-    'if keeps_in_touch && standing != Standing::Bystander {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'
+    'if is_in_touch {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'
 absence "a guest takes the only tombstones away" exchange/conclusions.rs \
     'if !is_confirmed && ' 'if self.gaps.peer_will_lack && '
 absence "a guest carries the keys of a pod that was cut off to the group" gossip/recovery.rs \

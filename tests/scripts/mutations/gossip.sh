@@ -9,7 +9,7 @@ serving "silent DNS holds nobody back" lifecycle.rs 'if self.loaded == Loaded::S
 serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
 serving "a starting pod counts as one" members.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
 serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
-serving "a write needs no holder" confirmations.rs '(has_holder || members' '(has_holder || true || members'
+serving "a write needs no holder" confirmations.rs '(reaches_peer || members' '(reaches_peer || true || members'
 serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
 serving "any pod ends the degraded state" degraded.rs 'peer.claim == Claim::Whole && is' 'is'
 serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
@@ -19,7 +19,7 @@ serving "nobody hears who has left" members.rs 'self.update(address, |member| me
 serving "the last pod needs a holder" confirmations.rs ' || members.have_all_left(now_ms)' ''
 serving "a pod that is cut off takes itself for the last" members.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
 serving "a guest takes itself for the last pod" members.rs 'self.discovery.is_pod()' 'true'
-serving "a guest is not introduced" members.rs '!member.is_listed && !member.is_failing()' '!member.is_listed && !member.is_unavailable()'
+serving "a guest is not introduced" members.rs 'else { member.is_alive() }' 'else { !member.is_unavailable() }'
 serving "a drain excuses an address for ever" members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
 serving "one that only the second Service names is no peer" members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
 serving "the second Service is looked up on demand only" discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
@@ -110,7 +110,7 @@ cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_ther
 cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
 cache "a pod whose peers are unavailable takes none" members.rs 'self.listed().all(Member::is_unavailable)' 'false'
 cache "every pod takes them" members.rs 'self.listed().all(Member::is_unavailable)' 'true'
-cache "a new pod that is listed asks for none" members.rs 'if is_new || self.takes' 'if is_new && false || self.takes'
+cache "a new pod that is listed asks for none" members.rs 'if is_new || self.join.is_calling() ||' 'if is_new && false ||'
 cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < acquaintance.expires_ms' 'now_ms < acquaintance.forgotten_ms'
 cache "the next contact counts as the first" acquaintances.rs 'acquaintance.forgotten_ms = now_ms + lifetime_ms;' ''
 cache "an unlisted pod counts like a listed one" confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
@@ -121,7 +121,7 @@ cache "the wait outlasts an older startup probe" lifecycle.rs 'discovery.is_cach
 cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::Hidden' 'self.phase < Phase::Hidden'
 cache "peers that DNS reveals late get no time" lifecycle.rs 'hidden_at_ms + self.timeout.ms()' 'hidden_at_ms + 1'
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
-cache "a guest is taken for a new pod" members.rs 'summary.peer_asks_for_addresses && ' ''
+cache "a guest is taken for a new pod" members.rs '&& summary.peer_asks_for_addresses' ''
 replacement "the last copy does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'
 replacement "the last copy waits for ever" '< self.last_copy_timeout_ms;' '< 99 * self.last_copy_timeout_ms;'
 replacement "a pod whose peer stays waits too" ' && unconfirmed > 0' ' && unconfirmed < u64::MAX'
@@ -170,12 +170,12 @@ promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.hea
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'Holders::of(members, revision).have_taken_over()' '(Holders::of(members, revision).have_taken_over() || elapsed_ms > 0)'
 mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
-    'self.open.iter().any(|call| call.peer == *peer)' 'self.open.iter().all(|call| call.peer != *peer) && false' \
+    'call.peer == member.address' 'call.peer == member.address && false' \
     --test core_tests scheduler::
 mutation "a forwarder that does not respond is waited for" src/core/gossip/calls.rs \
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
 mutation "exchanges that take long leave no room" src/core/gossip/calls.rs \
-    'slow.min(MAX_SLOW)' 'slow.min(0)' --test core_tests scheduler::
+    'additional().min(MAX_SLOW)' 'additional().min(0)' --test core_tests scheduler::
 mutation "a busy peer has failed" src/core/gossip/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
 mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/scheduler.rs \

@@ -1,0 +1,60 @@
+//! The *join*: before a new pod serves, it makes sure that its peers push their writes to it, and
+//! that `replicas=ready` waits for it. DNS cannot do that, since a cache hides the pod for a while.
+//!
+//! Once the pod has the map, it runs two exchanges with each member, and with each pod that those
+//! members name:
+//!
+//! 1. The first tells the peer that the pod is there, and has the map. But the peer records that
+//!    only after the exchange, and may confirm a write without the pod until then.
+//! 2. The second follows on the same connection, and so after that record. It fetches any such
+//!    write. It also names the pods that the peer has recorded by then, so of two pods that join at
+//!    the same time, at least one learns of the other.
+
+use super::member::Member;
+use crate::core::exchange::Summary;
+
+const EXCHANGES_WITH_EACH: u8 = 2;
+
+/// How far this node has come with its own join.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Join {
+    /// The node is still looking for the map.
+    NotBegun,
+    /// The calls from this number on count.
+    Calling { first_call: u64 },
+    /// The join never begins again. A node that does not depend on a DNS cache starts here.
+    Over,
+}
+
+impl Join {
+    /// Begins the join of a node that is ready, and ends the join once no member is left to tell.
+    pub fn advance<P>(&mut self, members: &[Member<P>], next_call: u64) {
+        if *self == Self::NotBegun {
+            *self = Self::Calling { first_call: next_call };
+        }
+        if self.is_calling() && !members.iter().any(|member| self.awaits(member)) {
+            *self = Self::Over;
+        }
+    }
+
+    pub fn is_calling(self) -> bool {
+        matches!(self, Self::Calling { .. })
+    }
+
+    /// Whether the join needs another exchange with this member.
+    pub fn awaits<P>(self, member: &Member<P>) -> bool {
+        // One peer may report the drain of a former pod, while another names the successor.
+        let seems_gone = if member.is_named { member.is_suspect() } else { member.seems_gone() };
+        self.is_calling() && member.join_exchanges < EXCHANGES_WITH_EACH && !seems_gone
+    }
+
+    /// Counts a successful call to this member, if the call has fetched all that it could.
+    pub fn record_response<P>(self, member: &mut Member<P>, summary: &Summary) {
+        let Self::Calling { first_call } = self else { return };
+
+        let has_fetched = summary.has_all_of_peer || summary.is_either_side_full;
+        if has_fetched && member.asked.call >= first_call {
+            member.join_exchanges = member.join_exchanges.saturating_add(1);
+        }
+    }
+}

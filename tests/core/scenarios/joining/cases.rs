@@ -1,0 +1,337 @@
+//! One situation at a time: what a join costs, who is waited for, and who is not.
+
+use super::group::{CACHE_US, Group, usual_settings};
+use crate::scenarios::SECOND_US;
+use crate::simulator::{CONNECT_TIMEOUT_US, Role, Settings, Simulator};
+use crate::support::seeds;
+use gossip_sidecar::api::ReplicaCount::{self, All, AtLeast, Ready};
+
+/// A few round trips, and less than the time after which a call counts as slow.
+const AT_ONCE_US: u64 = 40_000;
+
+/// A running group whose DNS cache never shows a change of the first Service.
+fn behind_stale_dns(settings: Settings) -> Simulator {
+    let mut simulator = Group::new(settings).simulator;
+    let addresses: Vec<u32> = simulator.live().map(|pod| pod as u32).collect();
+    simulator.poison_dns_cache(&addresses);
+    simulator
+}
+
+/// Runs until the condition holds, and returns how long that took. Gives up after 10 s.
+fn time_until_us(simulator: &mut Simulator, holds: impl Fn(&Simulator) -> bool) -> u64 {
+    let began_us = simulator.now_us();
+    while !holds(simulator) && simulator.now_us() < began_us + 10 * SECOND_US {
+        simulator.run_for(1_000);
+    }
+    simulator.now_us() - began_us
+}
+
+fn start_us(simulator: &mut Simulator, pod: usize) -> u64 {
+    time_until_us(simulator, |simulator| simulator.is_serving(pod))
+}
+
+/// How long a write to pod 0 waits for its replicas.
+fn write_us(simulator: &mut Simulator, replicas: ReplicaCount) -> u64 {
+    let key = format!("key at {} µs", simulator.now_us());
+    simulator.put(0, &key, &[0; 1_000]);
+    simulator.await_replicas(0, &key, replicas);
+
+    let waited_us = time_until_us(simulator, |simulator| !simulator.awaits_replicas(0, &key));
+    simulator.give_up_waiting(0);
+    waited_us
+}
+
+/// How many of a hundred writes, spread over 20 s, are not confirmed at once.
+fn delayed_writes(simulator: &mut Simulator, replicas: ReplicaCount) -> usize {
+    let is_delayed = |_: &u32| {
+        simulator.run_for(SECOND_US / 5);
+        write_us(simulator, replicas) > AT_ONCE_US
+    };
+    (0..100).filter(is_delayed).count()
+}
+
+/// Whether a write waits for a pod that is slow to answer.
+fn is_awaited(simulator: &mut Simulator, pod: usize, replicas: ReplicaCount) -> bool {
+    let halt_us = SECOND_US / 4;
+    simulator.halt(pod, halt_us);
+    let waited_us = write_us(simulator, replicas);
+
+    simulator.run_for(halt_us);
+    waited_us >= halt_us
+}
+
+fn fill(simulator: &mut Simulator, kilobytes: u32) {
+    for key in 0..kilobytes {
+        simulator.put(0, &format!("cart {key}"), &[0; 1_000]);
+    }
+    assert!(simulator.run_until_equal(5 * SECOND_US));
+}
+
+#[test]
+fn a_join_among_healthy_pods_takes_a_few_round_trips_and_a_few_calls() {
+    let mut simulator = behind_stale_dns(usual_settings(0, 8));
+    let calls_before = simulator.counters.calls;
+    let pod = simulator.join();
+    assert!(start_us(&mut simulator, pod) < AT_ONCE_US);
+
+    simulator.run_for(AT_ONCE_US);
+    let calls = simulator.counters.calls - calls_before;
+    assert!(calls <= 8 * 6, "{calls} calls, to and from eight peers");
+
+    assert!(!simulator.nodes[0].lists(pod as u32));
+    assert!(is_awaited(&mut simulator, pod, Ready));
+    assert!(is_awaited(&mut simulator, pod, All));
+}
+
+#[test]
+fn a_join_delays_the_probe_by_a_second_at_most_and_only_once() {
+    let mut simulator = behind_stale_dns(usual_settings(0, 2));
+    simulator.halt(1, 4 * SECOND_US);
+    simulator.settings.latency_us = 20_000;
+    let pod = simulator.join();
+    time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map());
+    assert!(!simulator.is_serving(pod) && !simulator.may_lack_keys(pod), "only the probe waits");
+
+    simulator.halt(0, 4 * SECOND_US);
+    simulator.run_for(SECOND_US / 2);
+    simulator.join();
+    simulator.run_for(SECOND_US / 2);
+
+    let fails_after_us = time_until_us(&mut simulator, |simulator| !simulator.is_serving(pod));
+    assert_eq!(fails_after_us, 10 * SECOND_US);
+}
+
+#[test]
+fn addresses_of_drained_pods_do_not_prolong_a_join() {
+    for seed in seeds(20) {
+        let mut simulator = behind_stale_dns(usual_settings(seed, 12));
+        for pod in 6..12 {
+            simulator.drain(pod, 5 * SECOND_US);
+        }
+        simulator.run_for(2 * SECOND_US);
+
+        let pod = simulator.join();
+        time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map());
+        assert!(start_us(&mut simulator, pod) < CONNECT_TIMEOUT_US / 4, "seed {seed}");
+    }
+}
+
+#[test]
+fn plain_writes_reach_every_ready_pod_promptly_during_a_roll_out() {
+    for (seed, (pods, surge)) in seeds(16).zip([(3, 1), (24, 6)].into_iter().cycle()) {
+        let mut group = Group::new(usual_settings(seed, pods));
+        for batch in group.ready.clone().chunks(surge) {
+            group.start_pods(surge);
+            check_plain_writes_are_prompt(&mut group);
+
+            batch.iter().for_each(|&pod| group.terminate(pod));
+            check_plain_writes_are_prompt(&mut group);
+        }
+    }
+}
+
+fn check_plain_writes_are_prompt(group: &mut Group) {
+    for writer in group.ready.clone() {
+        let key = format!("key at {} µs", group.simulator.now_us());
+        group.simulator.put(writer, &key, b"value");
+        group.run_for(SECOND_US / 10);
+
+        let late = group.ready.iter().find(|&&pod| !group.simulator.nodes[pod].has_value(&key));
+        assert_eq!(late, None, "seed {}: {key} of {writer}", group.simulator.settings.seed);
+    }
+}
+
+#[test]
+fn a_new_pod_at_a_reused_address_is_a_member_for_a_minute_of_its_own() {
+    for reused_after_s in [5, 59, 61, 119] {
+        let mut simulator = behind_stale_dns(usual_settings(0, 3));
+        simulator.freeze_serving_pods();
+        let pod = simulator.join();
+        simulator.run_for((reused_after_s - 4) * SECOND_US);
+        simulator.remove(pod);
+        write_us(&mut simulator, Ready);
+        simulator.run_for(5 * SECOND_US / 2);
+
+        simulator.join_at(pod);
+        start_us(&mut simulator, pod);
+        assert!(is_awaited(&mut simulator, pod, Ready), "after {reused_after_s} s");
+
+        simulator.run_for(55 * SECOND_US);
+        assert!(is_awaited(&mut simulator, pod, Ready), "after {reused_after_s} s");
+
+        simulator.run_for(10 * SECOND_US);
+        assert!(!is_awaited(&mut simulator, pod, Ready), "contact has prolonged the minute");
+    }
+}
+
+#[test]
+fn a_pod_that_has_its_map_from_a_draining_pod_confirms_writes_at_once() {
+    let mut simulator =
+        behind_stale_dns(Settings { has_ready_service: false, ..usual_settings(0, 3) });
+    fill(&mut simulator, 10);
+
+    // The drain lasts for as long as the other pods are halted. The new pod finds only pod 1.
+    simulator.halt(0, AT_ONCE_US);
+    simulator.halt(2, AT_ONCE_US);
+    simulator.drain(1, 5 * SECOND_US);
+    let pod = simulator.join();
+    simulator.nodes[pod].cached_answer = Some(vec![1]);
+    assert!(time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map()) < AT_ONCE_US);
+
+    start_us(&mut simulator, pod);
+    assert!(!simulator.nodes[pod].awaits_verdicts(simulator.now_us()));
+    assert_eq!(delayed_writes(&mut simulator, Ready), 0);
+}
+
+#[test]
+fn a_pod_that_only_calls_us_confirms_nothing() {
+    let mut simulator = behind_stale_dns(usual_settings(0, 1));
+    let pod = simulator.join();
+    simulator.run_for(SECOND_US);
+
+    // The pod fetches the write well before our own call to it has failed.
+    simulator.partition_one_way(&[0]);
+    simulator.put(0, "key", b"value");
+    simulator.await_replicas(0, "key", AtLeast(1));
+    simulator.put(pod, "other key", b"value");
+    simulator.await_replicas(pod, "other key", AtLeast(2));
+    simulator.run_for(5 * SECOND_US);
+
+    assert!(simulator.nodes[pod].has_value("key"));
+    assert!(simulator.awaits_replicas(0, "key"));
+}
+
+#[test]
+fn a_caller_that_cannot_be_called_delays_one_write_and_a_guest_none() {
+    // A single pod calls its guests, since it has no other peers.
+    for (pods, role, most_delayed) in [(3, Role::Pod, 1), (3, Role::Guest, 0), (1, Role::Guest, 0)]
+    {
+        let mut simulator = behind_stale_dns(usual_settings(0, pods));
+        let caller = simulator.visit(role);
+        simulator.partition_one_way(&Vec::from_iter(0..pods));
+
+        assert!(delayed_writes(&mut simulator, Ready) <= most_delayed, "{pods} pods, {role:?}");
+        assert!(simulator.nodes[caller].store.live() > 0, "the caller has never called");
+    }
+}
+
+#[test]
+fn a_pod_that_is_killed_before_dns_lists_it_costs_one_failed_call_and_holds_up_no_purge() {
+    let settings = Settings { tombstone_ttl_ms: 60_000, ..usual_settings(0, 3) };
+    let mut simulator = behind_stale_dns(settings);
+    simulator.settings.tombstone_ttl_ms = 3_600_000;
+    let job = simulator.visit(Role::Pod);
+    simulator.run_for(SECOND_US);
+    assert!(simulator.nodes[0].has_member(job as u32));
+
+    simulator.kill(job);
+    simulator.put(0, "key", b"value");
+    simulator.delete(0, "key");
+    assert!(write_us(&mut simulator, Ready) < 2 * SECOND_US);
+    assert_eq!(delayed_writes(&mut simulator, Ready), 0);
+
+    simulator.run_for(60 * SECOND_US);
+    assert_eq!(simulator.nodes[0].store.tombstones(), 0);
+}
+
+#[test]
+fn pods_that_have_drained_or_failed_delay_no_write_and_no_drain() {
+    for has_drained in [true, false] {
+        let mut simulator = behind_stale_dns(usual_settings(0, 30));
+        for pod in 3..30 {
+            if has_drained { simulator.drain(pod, 5 * SECOND_US) } else { simulator.kill(pod) }
+        }
+        simulator.run_for(SECOND_US);
+
+        if has_drained {
+            assert_eq!(delayed_writes(&mut simulator, Ready), 0);
+        } else {
+            assert!(write_us(&mut simulator, All) > 2 * SECOND_US, "each dead pod is tried");
+        }
+        assert_eq!(delayed_writes(&mut simulator, AtLeast(2)), 0);
+        assert!(simulator.counters.unreachable > 27);
+
+        simulator.drain(0, 5 * SECOND_US);
+        let is_handed_over = |simulator: &Simulator| simulator.nodes[0].store.is_closed_to_writes();
+        assert!(time_until_us(&mut simulator, is_handed_over) < AT_ONCE_US);
+
+        simulator.run_for(2 * SECOND_US);
+        assert!(!simulator.nodes[0].is_up);
+        assert_eq!(simulator.counters.drains_timed_out, 0);
+    }
+}
+
+#[test]
+fn untried_addresses_leave_room_for_the_calls_to_pods_that_answer() {
+    let mut simulator = behind_stale_dns(usual_settings(0, 3));
+    for _ in 0..500 {
+        let pod = simulator.join();
+        simulator.kill(pod);
+    }
+    simulator.poison_dns_cache(&Vec::from_iter(0..503));
+
+    for _ in 0..50 {
+        assert!(write_us(&mut simulator, AtLeast(2)) < CONNECT_TIMEOUT_US / 2);
+        simulator.run_for(SECOND_US / 10);
+    }
+    assert!(simulator.nodes[0].lists(502));
+
+    simulator.drain(0, 5 * SECOND_US);
+    assert!(time_until_us(&mut simulator, |simulator| !simulator.nodes[0].is_up) < 2 * SECOND_US);
+}
+
+/// Starts and returns a pod that has no room for the group's map.
+fn roll_back(simulator: &mut Simulator) -> usize {
+    fill(simulator, 100);
+    simulator.settings.quota = Some(50_000);
+    let pod = simulator.join();
+    simulator.run_for(SECOND_US);
+
+    assert!(simulator.is_outgrown(pod));
+    pod
+}
+
+#[test]
+fn an_unlisted_pod_without_the_map_is_a_member_but_is_not_awaited() {
+    let mut simulator = behind_stale_dns(usual_settings(0, 3));
+    let pod = roll_back(&mut simulator);
+
+    assert!(simulator.nodes[0].has_member(pod as u32));
+    assert!(!is_awaited(&mut simulator, pod, Ready));
+    assert!(!is_awaited(&mut simulator, pod, All));
+}
+
+#[test]
+fn a_listed_pod_that_is_stalled_for_room_blocks_only_writes_to_all() {
+    for pods in [1, 3] {
+        let mut simulator = Group::new(usual_settings(0, pods)).simulator;
+        let pod = roll_back(&mut simulator);
+        simulator.run_for(2 * CACHE_US);
+        assert!(simulator.nodes[0].lists(pod as u32) && !simulator.is_serving(pod));
+
+        assert_eq!(delayed_writes(&mut simulator, Ready), 0);
+        assert!(is_awaited(&mut simulator, pod, Ready), "only an answer after the write counts");
+        assert!(write_us(&mut simulator, All) > 2 * SECOND_US);
+
+        simulator.break_dns();
+        simulator.run_for(2 * SECOND_US);
+        assert!(write_us(&mut simulator, Ready) > 2 * SECOND_US, "the pod may count as ready");
+    }
+}
+
+#[test]
+fn a_pod_without_room_that_serves_all_the_same_is_awaited() {
+    // The second Service lists nobody, and so holds nobody back.
+    let mut simulator = Simulator::new(usual_settings(0, 3));
+    simulator.freeze_serving_pods();
+    simulator.run_for(2 * CACHE_US);
+    let pod = roll_back(&mut simulator);
+
+    simulator.partition(&[pod]);
+    simulator.run_for(2 * CACHE_US);
+    simulator.heal();
+    simulator.run_for(CACHE_US);
+    assert!(simulator.is_serving(pod) && simulator.nodes[pod].degraded_cause().is_some());
+
+    assert!(write_us(&mut simulator, Ready) > 2 * SECOND_US);
+}

@@ -1,0 +1,138 @@
+//! Groups that change behind a DNS cache: a pod joins before it serves, and pods that are gone hold
+//! nobody up.
+
+mod group;
+mod cases;
+
+use super::{SECOND_US, Tally, add_counts, swarm, swarm_from_env};
+use crate::simulator::{Role, Settings};
+use crate::support::seeds;
+use fastrand::Rng;
+use group::{CACHE_US, Group, usual_settings};
+
+/// Changes a group a few times, while clients write with `replicas=ready`. But for the exceptions
+/// that the manual names, and that the tally counts, it requires:
+///
+/// - When a write is confirmed, every ready pod has it.
+/// - When a pod turns ready, it has every write that was confirmed before.
+/// - No write gets 504, and no drain runs out of time.
+fn changing_group(seed: u64, tally: &mut Tally) {
+    let mut draw = Rng::with_seed(!seed);
+    let most_pods = if draw.u32(..25) == 0 { 24 } else { 6 };
+    let latency_us = [100, 500, 2_000][draw.usize(..3)];
+
+    let mut group = Group::new(Settings {
+        latency_us,
+        recording_us: [0, latency_us, 10 * latency_us][draw.usize(..3)],
+        dns_cache_us: [0, 5 * SECOND_US, CACHE_US, CACHE_US][draw.usize(..4)],
+        dns_lag_us: draw.u64(..2 * SECOND_US),
+        dns_servers: draw.usize(1..=2),
+        ..usual_settings(seed, draw.usize(1..=most_pods))
+    });
+    group.to_reuse = draw.bool().then(Vec::new);
+    group.run_for(draw.u64(..CACHE_US));
+
+    for _ in 0..4 {
+        match draw.u32(..12) {
+            0..4 => roll_out(&mut group),
+            4..9 => scale(&mut group, draw.usize(1..=most_pods)),
+            9..11 => run_job(&mut group),
+            _ => lose_a_pod(&mut group),
+        }
+        group.serve_for(draw.u64(..8 * SECOND_US));
+        if group.is_split {
+            break;
+        }
+    }
+    group.run_for(6 * SECOND_US);
+
+    let timed_out = group.simulator.counters.drains_timed_out;
+    assert!(timed_out == 0 || group.may_drain_in_vain, "{timed_out} drains ran out of time");
+    if timed_out > 0 {
+        group.count("exception: a drain beside a listed pod that is silent runs out of time", true);
+    }
+    add_counts(tally, group.tally);
+}
+
+/// Replaces all pods, with any `maxSurge`, and with or without `maxUnavailable`.
+fn roll_out(group: &mut Group) {
+    let old = group.ready.clone();
+    let surge = group.draw.usize(1..=old.len());
+    let stops_one_first = old.len() > 2 && group.draw.bool();
+    group.count("roll-outs", true);
+
+    for batch in old.chunks(surge) {
+        let (before, after) = batch.split_at(usize::from(stops_one_first));
+        before.iter().for_each(|&pod| group.terminate(pod));
+        group.start_pods(batch.len());
+
+        let application_start_us = group.draw.u64(SECOND_US / 10..2 * SECOND_US);
+        group.serve_for(application_start_us);
+        after.iter().for_each(|&pod| group.terminate(pod));
+
+        let pause_us = group.draw.u64(..SECOND_US);
+        group.serve_for(pause_us);
+    }
+}
+
+fn scale(group: &mut Group, replicas: usize) {
+    group.count("scalings out", replicas > group.ready.len());
+    group.count("scalings in", replicas < group.ready.len());
+
+    group.start_pods(replicas.saturating_sub(group.ready.len()));
+    while group.ready.len() > replicas {
+        let pod = group.ready[group.draw.usize(..group.ready.len())];
+        group.terminate(pod);
+    }
+}
+
+/// A Job comes and is killed. With `MY_POD_IP` and without `GUEST`, it looks like a new pod.
+fn run_job(group: &mut Group) {
+    let role = [Role::Guest, Role::Job, Role::Pod][group.draw.usize(..3)];
+    let pods: Vec<usize> = group.simulator.live().collect();
+    let job = group.simulator.visit(role);
+    group.job_started_us = Some(group.simulator.now_us());
+    group.count("guests", role == Role::Guest);
+    group.count("Jobs that look like pods", role == Role::Pod);
+
+    let drops_calls = group.draw.bool();
+    if drops_calls {
+        group.simulator.partition_one_way(&pods);
+    }
+    group.count("Jobs that cannot be called", drops_calls);
+
+    group.serve_for(3 * SECOND_US);
+    group.simulator.kill(job);
+    group.simulator.heal();
+}
+
+/// A pod that has only just joined dies with its node, or is cut off.
+fn lose_a_pod(group: &mut Group) {
+    // The simulator's own check knows no exception for a reused address.
+    let to_reuse = group.to_reuse.take();
+    group.start_pods(1);
+    group.to_reuse = to_reuse;
+    group.serve_for(2 * SECOND_US);
+
+    let pod = *group.ready.last().expect("a pod has just started");
+    if group.draw.bool() { group.kill(pod) } else { group.cut_off(pod) }
+}
+
+#[test]
+fn every_ready_pod_of_a_changing_group_has_each_confirmed_write() {
+    let tally = swarm("changing groups", seeds(240), changing_group);
+    assert!(tally.values().all(|&count| count > 0), "{tally:#?}");
+}
+
+#[test]
+fn two_pods_that_start_together_at_the_addresses_of_drained_pods_meet() {
+    for seed in [1_932, 5_045, 5_233] {
+        assert!(swarm("changing groups", seed..seed + 1, changing_group)["reused addresses"] > 1);
+    }
+}
+
+#[test]
+#[ignore = "run by ./test.sh swarm"]
+fn a_swarm_of_changing_groups_has_each_confirmed_write_on_every_ready_pod() {
+    swarm_from_env("changing groups", changing_group);
+}

@@ -1,0 +1,28 @@
+# shellcheck shell=bash
+# The rules for a group that changes, which ../mutations.sh breaks.
+
+joining "a new pod is no member" gossip/members.rs 'if is_new_pod {' 'if false {'
+joining "the probe waits for DNS instead" gossip/lifecycle.rs \
+    '!members.has_joined() && uptime_ms < self.join_deadline_ms' 'members.discovery.omits_us()'
+joining "the probe does not wait" gossip/lifecycle.rs 'uptime_ms < self.join_deadline_ms' 'false'
+joining "one exchange is enough" gossip/join.rs '< EXCHANGES_WITH_EACH' '< 1'
+joining "pods that peers name are not told" gossip/members.rs 'if !self.join.is_calling() {' 'if true {'
+joining "a call of the peer confirms a write" gossip/member.rs \
+    'self.known_revision = self.known_revision.max(summary.revision);' 'self.confirmed_revision = summary.revision;'
+joining "contact prolongs a new pod's time" gossip/members.rs '=> self.acquaintances.admit(' '=> self.acquaintances.note_new_pod('
+joining "a new pod inherits the record of its address" gossip/acquaintances.rs 'acquaintance.address != address' 'true'
+joining "a call to the former pod counts against the new one" gossip/scheduler.rs 'pod.asked.call == 0' 'false'
+joining "a pod behind NAT is called again and again" gossip/members.rs \
+    'has_responded: false, .. }) => {}' 'has_responded: false, .. }) => self.acquaintances.admit(address, now_ms),'
+joining "a pod is awaited only once it has answered" gossip/state.rs 'member.has_caught_up = true' 'member.has_caught_up |= false'
+joining "a pod is awaited before it has the map" gossip/confirmations.rs 'member.has_caught_up ||' 'true ||'
+joining "keys from a draining pod are withheld" gossip/recovery.rs 'New if summary.peer_is_draining' 'New if false'
+joining "a Job holds up the purge" gossip/state.rs '!self.members.has_only_joined(peer)' 'true'
+
+joining "pods that are gone take the slots" gossip/calls.rs 'if member.is_unavailable() {' 'if false {'
+joining "untried addresses take all slots" gossip/calls.rs 'in_doubt >= MAX_IN_DOUBT' 'false'
+
+joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_stalled(member, now_ms)' 'true'
+joining "a degraded pod counts as stalled" exchange/conclusions.rs 'peer_claim == Some(Claim::Starting)' 'peer_is_starting'
+joining "a pod counts as stalled by an old answer" gossip/confirmations.rs 'call.revision >= self.revision &&' ''
+joining "a pod counts as stalled by its word alone" gossip/confirmations.rs '&& !self.members.may_be_serving(member, now_ms)' ''
