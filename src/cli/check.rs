@@ -147,6 +147,12 @@ impl AskedPod {
     }
 }
 
+/// Whether a DNS cache explains this pending problem, by lacking new pods and listing former ones.
+fn follows_every_roll_out(pending: &str) -> bool {
+    let kinds = [ProblemKind::NotListed, ProblemKind::PeersUnreachable];
+    kinds.iter().any(|kind| pending.starts_with(kind.name()))
+}
+
 #[derive(Default)]
 struct Report {
     is_json: bool,
@@ -181,8 +187,11 @@ impl Report {
         if let Some(account) = response.header(ROOM_HEADER) {
             note(&format!("{label}nearly full: {account}"));
         }
+
+        let has_map = response.header("Has-Map").is_none();
         for line in String::from_utf8_lossy(&response.body).lines() {
             match line.strip_prefix(PENDING_MARK) {
+                Some(pending) if has_map && follows_every_roll_out(pending) => {}
                 Some(pending) => note(&format!("for now: {label}{pending}")),
                 None => self.add_problem(label, line),
             }

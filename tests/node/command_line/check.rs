@@ -97,6 +97,21 @@ fn a_pod_that_dns_does_not_list_counts_only_after_the_cache_time() {
 }
 
 #[test]
+fn a_pod_with_the_map_does_not_mention_a_peer_that_has_only_just_left() {
+    let mut cluster = Cluster::start(2, &[("DNS_CACHE_TIME", "1h")]);
+    assert_recovers(&cluster.nodes[0]);
+    cluster.nodes[1].signal("TERM");
+    cluster.nodes[1].wait_for_end();
+
+    let node = &cluster.nodes[0];
+    eventually("the problem is pending", || {
+        same(node.client().get("/problems").text().starts_with("# peers_unreachable"), true)
+    });
+    let output = run_client(node, &["check"], b"");
+    assert_eq!((stdout(&output), stderr(&output)), ("no problems\n".into(), String::new()));
+}
+
+#[test]
 fn a_peer_that_stays_unreachable_counts_until_it_responds() {
     let addresses = Cluster::addresses(2);
     let node = addresses.start(0, &[NO_CACHE]);
