@@ -16,6 +16,7 @@ import cases.dead_nodes
 import cases.existing_workloads
 import cases.helm
 import cases.installations
+import cases.joining
 import cases.mirror
 import cases.outages
 import cases.snapshots

@@ -1,0 +1,143 @@
+"""A write with `replicas=ready` is on every ready pod when it returns, also on pods that DNS does not list yet."""
+
+import concurrent.futures
+import contextlib
+import http.client
+import time
+import uuid
+
+import logs
+from case import case
+from cases.changes import MAX_TRIES, await_fresh_answer
+from cases.installations import create_key
+from cases.surroundings import patch_sidecar
+from commands import HANG_LIMIT_SECS, until
+from group import addresses, is_ready, is_terminating, readme_kustomization
+
+CLIENT_PORT = 4747
+WRITE_PAUSE_SECS = 0.1
+
+# Enough for a busy machine, but too short to sit out the cache.
+CONFIRMATION_WAIT = "10s"
+
+# A change ends as its last pod turns ready or stops, which is when a write is most at risk.
+WRITES_AFTER_A_CHANGE = 20
+
+# A single write could reach an unlisted pod by luck, in one of that pod's own rounds.
+MIN_WRITES_AHEAD_OF_DNS = 10
+
+
+def ask(address, method, target, body=None):
+    """The status and the text of the response. Without a response, None and the reason."""
+    with contextlib.closing(http.client.HTTPConnection(address, CLIENT_PORT, timeout=HANG_LIMIT_SECS)) as connection:
+        try:
+            connection.request(method, target, body)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+        except (OSError, http.client.HTTPException) as error:
+            return None, repr(error)
+
+
+def serving_addresses(group):
+    """The pods to which a Service sends traffic."""
+    return addresses(pod for pod in group.pods() if is_ready(pod) and not is_terminating(pod))
+
+
+class Client:
+    """Writes to each ready pod in turn, and at once reads from all of them."""
+
+    def __init__(self, group):
+        self.group = group
+        self.writes = 0
+        self.writes_ahead_of_dns = 0
+        self.refusals = []
+        self.misses = []
+
+    def write_during(self, change):
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            changing = pool.submit(change)
+            while not concurrent.futures.wait([changing], timeout=WRITE_PAUSE_SECS).done:
+                self.write_and_read()
+            changing.result()
+
+        for _ in range(WRITES_AFTER_A_CHANGE):
+            self.write_and_read()
+            time.sleep(WRITE_PAUSE_SECS)
+
+    def write_and_read(self):
+        pods = sorted(until("a ready pod", lambda: serving_addresses(self.group)))
+        writer = pods[self.writes % len(pods)]
+        key = uuid.uuid4().hex
+        self.writes += 1
+
+        status, text = ask(writer, "PUT", f"/map/{key}?replicas=ready&wait={CONFIRMATION_WAIT}", key)
+        reads = {pod: ask(pod, "GET", f"/map/{key}") for pod in pods}
+
+        # A pod that was deleted meanwhile may refuse or lack the write. Kubernetes marks it before it sends the signal.
+        staying = serving_addresses(self.group).intersection(pods)
+        if status != 201:
+            if writer in staying:
+                self.refusals.append(f"{writer}: {status} {text}")
+            return
+
+        if lacking := {pod: reads[pod] for pod in staying if reads[pod] != (200, key)}:
+            self.misses.append(f"from {writer}: {lacking}")
+
+        # All pods share this cache, so the writer has had no newer answer.
+        listed = self.group.dns_answer().addresses | self.group.listed_as_ready()
+        if staying - listed - {writer}:
+            self.writes_ahead_of_dns += 1
+
+
+def check_writes_during(group, what, *changes):
+    """Repeats the changes if the cache expires too early to hide their new pods."""
+    client = Client(group)
+    for _ in range(MAX_TRIES):
+        for change in changes:
+            client.write_during(change)
+
+        if has_met_cache := client.writes_ahead_of_dns >= MIN_WRITES_AHEAD_OF_DNS:
+            break
+        await_fresh_answer(group)
+
+    group.check(has_met_cache, f"{what}: {client.writes_ahead_of_dns} writes were read on ready pods that DNS did not list", "too few")
+    group.check(not client.refusals, f"{what}: {len(client.refusals)} of {client.writes} writes were refused", client.refusals[:3])
+    group.check(not client.misses, f"{what}: {len(client.misses)} confirmed writes were missing on a ready pod", client.misses[:3])
+
+
+def check_nothing_is_pending(group, what):
+    results = [group.try_sidecar("check", pod=pod) for pod in group.pods()]
+    complaints = [done.stdout + done.stderr for done in results if done.returncode != 0 or "for now:" in done.stdout + done.stderr]
+    group.check(not complaints, f"{what}: `check` passes without a line 'for now:'", complaints)
+
+
+def check_drains(group):
+    exits = [line for line in logs.lines(group.namespace) if "exiting" in line]
+    timeouts = [line for line in exits if "exiting after DRAIN_TIMEOUT" in line]
+    group.check(exits and not timeouts, f"none of {len(exits)} drains ran out of time", timeouts)
+
+
+def install_with_open_port(group):
+    """The README's install, but the client may call from outside: by the time that `kubectl exec` reads, a late write has arrived."""
+    group.write("kustomization.yaml", readme_kustomization())
+    patch_sidecar(group, env=[{"name": "CLIENT_BIND", "value": "0.0.0.0"}, {"name": "CLIENT_INSECURE", "value": "true"}])
+    create_key(group)
+    group.install()
+
+
+@case("joining", ci=True, dns_cache=True)
+def confirmed_writes_while_the_group_changes(group):
+    def scale(count):
+        group.kubectl("scale", group.workload, f"--replicas={count}")
+        until(f"{count} ready pods", lambda: list(map(is_ready, group.pods())) == [True] * count)
+
+    install_with_open_port(group)
+
+    check_writes_during(group, "scaling", lambda: scale(5), lambda: scale(3))
+    check_nothing_is_pending(group, "scaling")
+
+    check_writes_during(group, "a roll-out", group.roll_out)
+    check_nothing_is_pending(group, "a roll-out")
+
+    group.check_health("in the end")
+    check_drains(group)
