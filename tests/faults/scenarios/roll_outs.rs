@@ -2,6 +2,7 @@
 
 use super::steps::pin_keys;
 use crate::cluster::{Cluster, START_LIMIT};
+use crate::dns::Answer;
 use crate::history::{Kind, Outcome};
 use crate::load::Clients;
 use crate::node::LEAVE_LIMIT;
@@ -16,12 +17,17 @@ const DNS_LAG: Duration = Duration::from_secs(3);
 /// A value of this many bytes reaches a peer only in an exchange.
 const TOO_LARGE_FOR_NEWS: usize = 16 * 1024;
 
+/// So many that a node has not tried them all when it drains.
+const BLACK_HOLES: usize = 992;
+
 pub const SCENARIOS: &[Scenario] = &[
     scenario(
         "replaced",
         "all nodes are replaced at once, and DNS lists the old ones for 3 s",
         replaced,
     ),
+    scenario("black-holes", "nodes leave while and after DNS lists dead addresses", black_holes)
+        .with(Setup::Fresh),
     scenario("shrink", "all nodes but one leave at once, and DNS lists all for 3 s", shrink),
     scenario("stranded", "a node that is cut off takes writes, and leaves", stranded),
     scenario(
@@ -35,10 +41,38 @@ pub const SCENARIOS: &[Scenario] = &[
 /// One half of the nodes replaces the other.
 fn replaced(run: &mut Run) -> Result<Proof, Unfinished> {
     let nodes = run.cluster.nodes.len();
-    let half = nodes / 2;
-    for index in half..nodes {
+    for index in nodes / 2..nodes {
         run.cluster.nodes[index].leave()?;
     }
+
+    replace_first_half(run)
+}
+
+/// Calls to addresses that swallow all packets must not hold up a hand-over to nodes that answer.
+fn black_holes(run: &mut Run) -> Result<Proof, Unfinished> {
+    let mut listed = run.cluster.network.dead_addresses(BLACK_HOLES);
+    listed.extend(run.cluster.addresses());
+
+    let answer = Answer::listing(&listed);
+    run.cluster.override_dns(move |_, _| Some(answer.clone()));
+    run.cluster.wait_for_each("lists the dead", |node| node.known_nodes() == listed.len())?;
+
+    let nodes = run.cluster.nodes.len();
+    for index in nodes / 2..nodes {
+        run.cluster.nodes[index].ask_to_leave()?;
+        wait_for_leaving(run, &[index], 2)?;
+    }
+
+    // Now DNS drops the dead. Nodes remember some, since an old answer would drop new pods too.
+    let proof = replace_first_half(run)?;
+    Ok(format!("drains beside {BLACK_HOLES} dead addresses; then {proof}"))
+}
+
+/// The first half of the nodes leaves, while the second half, which has left before, starts again.
+fn replace_first_half(run: &mut Run) -> Result<Proof, Unfinished> {
+    let nodes = run.cluster.nodes.len();
+    let half = nodes / 2;
+
     run.cluster.list_only(|index| index < half);
     run.cluster.wait("the old nodes know only each other", START_LIMIT, |cluster| {
         (0..half).try_for_each(|index| {
