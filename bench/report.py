@@ -96,14 +96,14 @@ class Report:
         return f"![{description}]({os.path.relpath(file, self.page.parent)})\n"
 
     def conditions(self):
-        """Names the machine. If the sections are from several, it warns instead."""
-        machines = sorted({about["machine"] for about in self.results.values()})
-        if len(machines) > 1:
-            return f"**These figures mix machines, so run all of `bench/run` again:** {'; '.join(machines)}.\n"
+        """Names the machine, and each section that was measured on another."""
+        usual = statistics.mode(about["machine"] for about in self.results.values())
+        others = "".join(f"`{name}` ran on {about['machine']}, so do not compare its figures with the others.\n"
+                         for name, about in self.results.items() if about["machine"] != usual)
 
         dates = sorted({about["date"] for about in self.results.values()})
         when = f"on {dates[0]}" if len(dates) == 1 else f"between {dates[0]} and {dates[-1]}"
-        return f"All figures were measured {when} on one machine: {machines[0]}.\n"
+        return f"The figures were measured {when}, on {usual}.\n{others}"
 
     def runs(self) -> str:
         return "Request figures are medians of {runs} runs of {seconds} s.\n".format(**self.results["requests"])
