@@ -79,7 +79,7 @@ pub enum SealFailure {
     /// None of our keys decrypts the caller's first message.
     Key,
     /// The caller has not completed the handshake.
-    Unproven { has_timed_out: bool },
+    Unproven,
     /// A message has failed authentication.
     Message,
     /// The responder could not decrypt our first message.
@@ -91,7 +91,7 @@ impl fmt::Display for SealFailure {
         f.write_str(match self {
             Self::Plain => "it is not encrypted, but GOSSIP_KEY_MODE requires encryption",
             Self::Key => "it is encrypted with none of our keys, or for another cluster",
-            Self::Unproven { .. } => "the handshake was not completed, so it may be a replay",
+            Self::Unproven => "the handshake was not completed, so it may be a replay",
             Self::Message => "a message was altered, repeated or dropped in transit",
             Self::Refused => {
                 "the peer does not accept our key: the peer's GOSSIP_KEY_FILE lacks it, or \

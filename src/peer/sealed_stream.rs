@@ -80,9 +80,7 @@ impl SealedStream {
 
     fn read_proof_if_due(&mut self, socket: &mut PeerSocket) -> io::Result<()> {
         if let Unproven(_) = self.session.state() {
-            self.receive_frame(socket, None, None).map_err(|error| SealFailure::Unproven {
-                has_timed_out: error.kind() == ErrorKind::TimedOut,
-            })?;
+            self.receive_frame(socket, None, None).map_err(|_| SealFailure::Unproven)?;
         }
         Ok(())
     }

@@ -13,3 +13,5 @@ mutation "a connection with an exchange under way makes room" src/peer/admission
     'occupant.idle_since.is_some() && is_in_group' 'is_in_group' --lib peer::admission::
 mutation "a connection is kept for ever" src/peer/kept.rs \
     'now < idle.used_at + IDLE_TIMEOUT' 'now >= idle.used_at' --lib kept::
+mutation "a handshake that ends early shows a slow link" src/peer/responder.rs \
+    '!closes_promptly(tcp)' '(!closes_promptly(tcp) || true)' --lib responder::
