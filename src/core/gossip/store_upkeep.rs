@@ -23,7 +23,7 @@ impl<P: Address> Members<P> {
             return false;
         };
 
-        if self.all().iter().any(|peer| peer.node() == Some(node) && peer.is_guest()) {
+        if self.all().iter().any(|peer| peer.node() == Some(node) && !self.has_vote(peer)) {
             return false;
         }
 
@@ -59,9 +59,15 @@ impl<P: Address> Members<P> {
         }
     }
 
-    /// A guest's clock does not count, or any Job could shift the expiry of a single replica's keys.
     fn clock_voters(&self) -> impl Iterator<Item = &Member<P>> {
-        self.all().iter().filter(|member| !member.is_guest())
+        self.all().iter().filter(|member| self.has_vote(member))
+    }
+
+    /// A guest's clock does not count, or any Job could shift the expiry of a single replica's keys.
+    /// A join gives no vote either: a pod that was killed would vote beside its replacement, which
+    /// may have the same wrong clock.
+    fn has_vote(&self, member: &Member<P>) -> bool {
+        member.is_listed || !(member.is_guest() || self.has_only_joined(member.address))
     }
 
     /// Like [`Store::purge_expired`], but also purges the tombstones that have only been waiting

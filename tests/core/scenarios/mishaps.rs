@@ -329,6 +329,11 @@ fn readers_lose_nothing_through_a_few_random_mishaps() {
 }
 
 #[test]
+fn a_pod_that_was_killed_soon_after_its_join_does_not_vote_beside_its_replacement() {
+    assert_eq!(replaced_under_a_wrong_clock(298_601_118)["a clock behind"], 0);
+}
+
+#[test]
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_groups_outlives_the_mishaps_of_one_machine() {
     swarm_from_env("mishaps", any_mishap);
