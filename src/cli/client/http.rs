@@ -263,7 +263,7 @@ mod tests {
             }
 
             self.was_interrupted = false;
-            (&mut self.unread).take(1).read(buffer)
+            Read::take(&mut self.unread, 1).read(buffer)
         }
     }
 
