@@ -67,7 +67,8 @@ enum Prospect {
 
 impl Prospect {
     fn of<P>(member: &Member<P>) -> Self {
-        if member.wanted == Some(Priority::Join) {
+        // Until a named address has been called, all else that is known may be about a former pod.
+        if member.is_named && member.asked.call == 0 {
             Self::Answers
         } else if member.is_unavailable() {
             Self::Unavailable

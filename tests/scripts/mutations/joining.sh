@@ -20,6 +20,8 @@ joining "keys from a draining pod are withheld" gossip/recovery.rs 'New if summa
 joining "a Job holds up the purge" gossip/state.rs '!self.members.has_only_joined(peer)' 'true'
 
 joining "pods that are gone take the slots" gossip/calls.rs 'if member.is_unavailable() {' 'if false {'
+joining "a named pod queues behind those that are gone" gossip/calls.rs \
+    'member.is_named && member.asked.call == 0' 'member.wanted == Some(Priority::Join)'
 joining "untried addresses take all slots" gossip/calls.rs 'in_doubt >= MAX_IN_DOUBT' 'false'
 
 joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_stalled(member, now_ms)' 'true'
