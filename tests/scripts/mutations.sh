@@ -47,7 +47,7 @@ last_copy() {
     mutation "last copies: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::last_copies
 }
 cache() {
-    mutation "DNS cache: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::dns_cache
+    mutation "DNS cache: $1" "src/core/gossip/$2" "${@:3}" --test core_tests -- scenarios::dns_cache scheduler::introductions
 }
 joining() {
     mutation "joining: $1" "src/core/$2" "${@:3}" --test core_tests -- scenarios::joining scheduler::introductions

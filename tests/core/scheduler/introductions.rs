@@ -106,6 +106,16 @@ fn a_caller_that_is_listed_in_time_is_a_peer_like_the_others() {
 }
 
 #[test]
+fn a_pod_that_only_one_dns_answer_has_listed_is_contacted_once_the_listed_peers_are_gone() {
+    let mut pod = Pod::listing(&[OWN, 1, 7]);
+    pod.look_up(&[OWN, 1]);
+    assert_eq!(pod.peers(), [1]);
+
+    pod.fails_to_reach(1);
+    assert_eq!(pod.peers(), [1, 7]);
+}
+
+#[test]
 fn an_unlisted_address_is_dropped_after_one_failure_or_after_three_if_it_has_responded() {
     let mut pod = Pod::listing(&[1]);
     pod.members.introduce(7, 0);

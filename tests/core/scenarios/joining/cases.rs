@@ -178,8 +178,11 @@ fn a_pod_that_has_its_map_from_a_draining_pod_confirms_writes_at_once() {
     simulator.nodes[pod].cached_answer = Some(vec![1]);
     assert!(time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map()) < AT_ONCE_US);
 
-    start_us(&mut simulator, pod);
-    assert!(!simulator.nodes[pod].awaits_verdicts(simulator.now_us()));
+    // Pod 1 may exit at any moment, and no other listed pod could then end the withholding.
+    time_until_us(&mut simulator, |simulator| {
+        assert!(!simulator.nodes[pod].awaits_verdicts(simulator.now_us()));
+        simulator.is_serving(pod)
+    });
     assert_eq!(delayed_writes(&mut simulator, Ready), 0);
 }
 
