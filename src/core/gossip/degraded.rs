@@ -187,9 +187,12 @@ impl Degraded {
 
     fn is_ended_by(self, peer: &Process) -> bool {
         let is_believable = match peer.release {
-            Release::Current | Release::Earlier { is_older: true } => true,
+            Release::Current => true,
+            // Releases before 0.4.0 send no uptime. They count as older, since they are the pods
+            // that a roll-out replaces.
+            Release::Earlier if peer.is_younger != Some(true) => true,
             // A peer of an older release may claim the map only because it has fetched our store.
-            Release::Unknown | Release::Earlier { is_older: false } => self.cause().is_none(),
+            Release::Unknown | Release::Earlier => self.cause().is_none(),
         };
         peer.claim == Claim::Whole && is_believable
     }

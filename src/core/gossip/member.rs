@@ -404,6 +404,8 @@ pub struct Process {
     /// How far its clock is ahead of ours, once a prompt response has shown that.
     pub clock_offset_ms: Option<i64>,
     pub(super) release: Release,
+    /// Whether it has started after our process. It tells its uptime only once on a connection.
+    pub(super) is_younger: Option<bool>,
     /// When the process last responded, and what it claimed then.
     pub(super) responded_ms: u64,
     pub(super) claim: Claim,
@@ -444,9 +446,7 @@ pub(super) enum Release {
     Current,
     /// A release up to 0.4.0. Such a process claims the map even if it has only met degraded pods,
     /// so it matters whether it has started before ours.
-    Earlier {
-        is_older: bool,
-    },
+    Earlier,
 }
 
 impl Process {
@@ -489,10 +489,10 @@ impl Process {
         if summary.peer_claim.is_some() {
             self.release = Release::Current;
         } else if self.release == Release::Unknown && summary.news != NewsAgreement::Undecided {
-            // Releases before 0.4.0 send no uptime. They count as older, since they are the pods
-            // that a roll-out replaces.
-            let is_older = summary.peer_uptime_ms.is_none_or(|ms| ms > summary.began_at_uptime_ms);
-            self.release = Release::Earlier { is_older };
+            self.release = Release::Earlier;
+        }
+        if let Some(uptime_ms) = summary.peer_uptime_ms {
+            self.is_younger = Some(uptime_ms <= summary.began_at_uptime_ms);
         }
 
         if summary.has_all_of_peer {

@@ -23,7 +23,8 @@ impl<P: Address> Members<P> {
             return false;
         };
 
-        if self.all().iter().any(|peer| peer.node() == Some(node) && !self.has_vote(peer)) {
+        let mut rows = self.all().iter().filter(|peer| peer.node() == Some(node));
+        if rows.clone().any(|peer| !self.has_vote(peer)) {
             return false;
         }
 
@@ -36,8 +37,8 @@ impl<P: Address> Members<P> {
         }
 
         let has_jumped = store.peer_clocks.record(address_hash, node, offset_ms, voter_count);
-        if let Some(peer_uptime_ms) = summary.peer_uptime_ms {
-            store.peer_clocks.record_start(node, peer_uptime_ms < summary.began_at_uptime_ms);
+        if let Some(is_younger) = rows.find_map(|peer| peer.process.as_ref()?.is_younger) {
+            store.peer_clocks.record_start(node, is_younger);
         }
         has_jumped
     }

@@ -234,6 +234,9 @@ fn the_first_answer_without_a_visitor_that_has_drained_ends_its_vote() {
 fn a_pod_that_was_never_alone_knows_a_visitor_by_its_uptime() {
     let mut simulator = single_replica(1);
     let survivor = join_with_clock(&mut simulator, 0);
+
+    // The visitor tells its uptime in its join, when it has no vote yet.
+    simulator.settings.dns_lag_us = 5 * SECOND_US;
     let visitor = join_with_clock(&mut simulator, -TWO_HOURS_MS);
     leave(&mut simulator, 0);
     assert!(error_ms(&simulator, survivor) > HOUR_MS);

@@ -170,8 +170,7 @@ expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms <
 
 clocks "a visitor's clock outlasts the visit" gossip/store_upkeep.rs 'store.peer_clocks.forget_visitors();' ''
 clocks "a visitor's clock outlasts its drain" gossip/store_upkeep.rs 'store.peer_clocks.forget_drained_visitors();' ''
-clocks "a survivor forgets its predecessor's clock" gossip/store_upkeep.rs \
-    'peer_uptime_ms < summary.began_at_uptime_ms' 'peer_uptime_ms < u64::MAX'
+clocks "a survivor forgets its predecessor's clock" gossip/store_upkeep.rs '(node, is_younger)' '(node, is_younger || true)'
 clocks "a visitor's uptime is forgotten" store/peer_clocks.rs \
     'previous.map_or(self.has_been_alone, |clock| clock.is_visitor)' 'previous.is_none() && self.has_been_alone'
 mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \

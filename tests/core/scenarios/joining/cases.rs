@@ -238,6 +238,27 @@ fn a_pod_that_is_killed_before_dns_lists_it_costs_one_failed_call_and_holds_up_n
 }
 
 #[test]
+fn the_tombstone_ttl_of_a_pod_that_has_joined_counts_as_soon_as_dns_lists_it() {
+    let settings = Settings { tombstone_ttl_ms: 600_000, ..usual_settings(0, 8) };
+    let mut simulator = behind_stale_dns(settings);
+    simulator.freeze_serving_pods();
+    simulator.settings.tombstone_ttl_ms = 3_600_000;
+    let pod = simulator.join();
+    simulator.run_for(CACHE_US / 2);
+
+    let follows_ttl =
+        |simulator: &Simulator, old: usize| simulator.nodes[old].store.expiry.holder().is_some();
+    assert!(!(0..pod).any(|old| follows_ttl(&simulator, old)));
+
+    simulator.poison_dns_cache(&Vec::from_iter(0..=pod as u32));
+    simulator.run_while(simulator.now_us() + CACHE_US, |simulator| {
+        !(0..pod).all(|old| simulator.nodes[old].lists(pod as u32))
+    });
+    simulator.run_for(AT_ONCE_US);
+    assert!((0..pod).all(|old| follows_ttl(&simulator, old)));
+}
+
+#[test]
 fn pods_that_have_drained_or_failed_delay_no_write_and_no_drain() {
     for has_drained in [true, false] {
         let mut simulator = behind_stale_dns(usual_settings(0, 30));
