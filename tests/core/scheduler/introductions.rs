@@ -26,7 +26,7 @@ fn a_caller_that_is_no_new_pod_is_contacted_and_named_only_once_the_listed_peers
     let mut pod = Pod::listing(&[OWN, 1, 2]);
     pod.is_called_by(7);
     assert_eq!(pod.peers(), [1, 2]);
-    assert_eq!(pod.names(), [1, 2]);
+    assert!(pod.names().is_empty());
 
     pod.fails_to_reach(1);
     assert_eq!(pod.peers(), [1, 2]);
@@ -60,14 +60,15 @@ fn a_new_pod_is_contacted_and_named_at_once_whatever_a_call_to_the_former_pod_sh
 }
 
 #[test]
-fn hearsay_is_passed_on_only_after_a_call_of_our_own() {
+fn an_address_from_dns_or_from_a_peer_is_passed_on_only_after_a_call_of_our_own() {
     let mut pod = Pod::listing(&[1]);
     for address in [OWN, 1, 7] {
         pod.members.introduce(address, 0);
     }
     assert_eq!(pod.peers(), [1, 7]);
-    assert_eq!(pod.names(), [1]);
+    assert!(pod.names().is_empty());
 
+    pod.reaches(1);
     pod.reaches(7);
     assert_eq!(pod.names(), [7, 1]);
 }
@@ -113,6 +114,14 @@ fn a_pod_that_only_one_dns_answer_has_listed_is_contacted_once_the_listed_peers_
 
     pod.fails_to_reach(1);
     assert_eq!(pod.peers(), [1, 7]);
+}
+
+#[test]
+fn an_untried_address_from_before_our_start_is_forgotten_with_the_answer_that_listed_it() {
+    let mut pod = Pod::listing(&[1, 7]);
+    pod.look_up(&[OWN, 1]);
+    pod.fails_to_reach(1);
+    assert_eq!(pod.peers(), [1]);
 }
 
 #[test]

@@ -19,7 +19,7 @@ serving "nobody hears who has left" members.rs 'self.update(address, |member| me
 serving "the last pod needs a holder" confirmations.rs ' || members.have_all_left(now_ms)' ''
 serving "a pod that is cut off takes itself for the last" members.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
 serving "a guest takes itself for the last pod" members.rs 'self.discovery.is_pod()' 'true'
-serving "a guest is not introduced" members.rs 'else { member.is_alive() }' 'else { !member.is_unavailable() }'
+serving "a guest is not introduced" members.rs 'None => member.is_alive(),' 'None => !member.is_unavailable(),'
 serving "a drain excuses an address for ever" members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
 serving "one that only the second Service names is no peer" members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
 serving "the second Service is looked up on demand only" discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'

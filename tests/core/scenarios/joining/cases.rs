@@ -117,6 +117,21 @@ fn addresses_of_drained_pods_do_not_prolong_a_join() {
 }
 
 #[test]
+fn pods_that_start_together_at_the_addresses_of_drained_pods_meet() {
+    for seed in seeds(40) {
+        let mut group = Group::new(Settings { latency_us: 2_000, ..usual_settings(seed, 24) });
+        group.simulator.poison_dns_cache(&Vec::from_iter(0..24));
+        group.to_reuse = Some(Vec::new());
+        (0..18).for_each(|pod| group.terminate(pod));
+        group.serve_for(2 * SECOND_US);
+
+        group.start_pods(4);
+        assert_eq!(group.tally["reused addresses"], 4);
+        assert!(!(0..4).any(|pod| group.simulator.is_join_overdue(pod)), "seed {seed}");
+    }
+}
+
+#[test]
 fn plain_writes_reach_every_ready_pod_promptly_during_a_roll_out() {
     for (seed, (pods, surge)) in seeds(16).zip([(3, 1), (24, 6)].into_iter().cycle()) {
         let mut group = Group::new(usual_settings(seed, pods));

@@ -15,8 +15,6 @@ const WAIT_US: u64 = 2 * SECOND_US;
 /// For how long the second Service may list a pod that has died, caches included.
 const DEAD_BUT_READY_US: u64 = 45 * SECOND_US + CACHE_US;
 
-pub const SLOW_JOIN: &str = "exception: skipped, since the join took more than a second";
-
 /// The README's install, behind a DNS cache.
 pub fn usual_settings(seed: u64, nodes: usize) -> Settings {
     Settings {
@@ -294,7 +292,7 @@ impl Group {
         let exception = if self.cut_off == Some(pod) || self.cut_off == Some(write.writer) {
             "exception: skipped, since out of reach and not listed as ready"
         } else if self.simulator.is_join_overdue(pod) {
-            SLOW_JOIN
+            "exception: skipped, since the join took more than a second"
         } else {
             panic!("pod {pod} is ready at {} µs, and lacks {write:?}", self.simulator.now_us());
         };

@@ -8,7 +8,7 @@ use super::{SECOND_US, Tally, add_counts, swarm, swarm_from_env};
 use crate::simulator::{Role, Settings};
 use crate::support::seeds;
 use fastrand::Rng;
-use group::{CACHE_US, Group, SLOW_JOIN, usual_settings};
+use group::{CACHE_US, Group, usual_settings};
 
 /// Changes a group a few times, while clients write with `replicas=ready`. But for the exceptions
 /// that the manual names, and that the tally counts, it requires:
@@ -122,15 +122,6 @@ fn lose_a_pod(group: &mut Group) {
 fn every_ready_pod_of_a_changing_group_has_each_confirmed_write() {
     let tally = swarm("changing groups", seeds(240), changing_group);
     assert!(tally.values().all(|&count| count > 0), "{tally:#?}");
-}
-
-#[test]
-fn two_pods_that_start_together_at_the_addresses_of_drained_pods_meet() {
-    for seed in [1_932, 4_913, 5_045, 5_233, 463_475_283] {
-        let tally = swarm("changing groups", seed..seed + 1, changing_group);
-        assert!(tally["reused addresses"] > 1);
-        assert!(!tally.contains_key(SLOW_JOIN), "seed {seed}");
-    }
 }
 
 #[test]
