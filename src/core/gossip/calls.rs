@@ -58,7 +58,7 @@ pub(super) struct OpenCall<P> {
 /// What was known of a peer when a call to it began.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Prospect {
-    /// It has responded, is a new pod that has called us, or was named to us during our join.
+    /// It has responded, is a new pod that has called us, or was named to us for our join.
     Answers,
     Untried,
     /// It has failed or drained.

@@ -75,7 +75,7 @@ pub struct Member<P> {
     pub(super) has_caught_up: bool,
     /// How many exchanges of our own [join](super::join) the peer has had.
     pub(super) join_exchanges: u8,
-    /// Whether a peer has named the address during our join, and no pod has answered there since.
+    /// Whether a peer has named the address for our join, and no pod has answered there since.
     pub(super) is_named: bool,
 
     // When to call.
@@ -204,7 +204,7 @@ impl<P> Member<P> {
         self.has_caught_up = false;
     }
 
-    /// Records that a peer has named the address during our join. That makes up for our calls so
+    /// Records that a peer has named the address for our join. That makes up for our calls so
     /// far, which may have come before the pod had started.
     pub(super) fn record_named(&mut self) {
         self.is_named = true;

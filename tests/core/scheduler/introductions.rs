@@ -1,7 +1,7 @@
 //! Which unlisted addresses are contacted, and which are named to others.
 
-use super::OWN;
 use super::pod::Pod;
+use super::{OWN, idle_pod};
 use gossip_sidecar::{Action, Summary};
 
 impl Pod {
@@ -71,6 +71,23 @@ fn an_address_from_dns_or_from_a_peer_is_passed_on_only_after_a_call_of_our_own(
     pod.reaches(1);
     pod.reaches(7);
     assert_eq!(pod.names(), [7, 1]);
+}
+
+#[test]
+fn a_pod_that_has_yet_to_join_contacts_named_pods_even_if_its_dns_answer_seems_right() {
+    let mut pod = Pod::listing(&[OWN, 1]);
+    pod.members.introduce(7, 0);
+    assert_eq!(pod.peers(), [1, 7]);
+}
+
+#[test]
+fn a_node_that_is_not_joining_keeps_named_pods_for_its_drain() {
+    let mut pod = idle_pod(1);
+    pod.members.introduce(7, 0);
+    assert_eq!(pod.peers(), [1]);
+
+    pod.members.drain();
+    assert_eq!(pod.peers(), [1, 7]);
 }
 
 #[test]

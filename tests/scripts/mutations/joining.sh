@@ -6,7 +6,8 @@ joining "the probe waits for DNS instead" gossip/lifecycle.rs \
     '!members.has_joined() && uptime_ms < self.join_deadline_ms' 'members.discovery.omits_us()'
 joining "the probe does not wait" gossip/lifecycle.rs 'uptime_ms < self.join_deadline_ms' 'false'
 joining "one exchange is enough" gossip/join.rs '< EXCHANGES_WITH_EACH' '< 1'
-joining "pods that peers name are not told" gossip/members.rs 'if !self.join.is_calling() {' 'if true {'
+joining "pods that peers name are not told" gossip/members.rs 'if self.has_joined() {' 'if true {'
+joining "names from before the join are dropped" gossip/members.rs 'if self.has_joined() {' 'if !self.join.is_calling() {'
 joining "a call of the peer confirms a write" gossip/member.rs \
     'self.known_revision = self.known_revision.max(summary.revision);' 'self.confirmed_revision = summary.revision;'
 joining "contact prolongs a new pod's time" gossip/members.rs '=> self.acquaintances.admit(' '=> self.acquaintances.note_new_pod('
