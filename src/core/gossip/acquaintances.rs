@@ -97,8 +97,12 @@ impl<P: Copy + Ord> Acquaintances<P> {
 
     /// Starts a fresh record, since any earlier one is about a former pod at this address.
     pub fn note_new_pod(&mut self, address: P, now_ms: u64) {
-        self.unlisted.retain(|acquaintance| acquaintance.address != address);
+        self.forget(address);
         self.admit(address, now_ms);
+    }
+
+    pub fn forget(&mut self, address: P) {
+        self.unlisted.retain(|acquaintance| acquaintance.address != address);
     }
 
     /// Makes an address a peer for the rest of its time, unless our calls to it have failed.

@@ -142,6 +142,16 @@ fn an_untried_address_from_before_our_start_is_forgotten_with_the_answer_that_li
 }
 
 #[test]
+fn a_pod_that_has_drained_and_left_dns_is_not_kept_for_having_met_us_in_a_join() {
+    let mut pod = Pod::listing(&[OWN, 1, 7]);
+    pod.members.introduce(7, 0);
+    pod.succeeds_with(7, Summary { peer_is_draining: true, ..Summary::default() });
+
+    pod.look_up(&[OWN, 1]);
+    assert_eq!(pod.peers(), [1]);
+}
+
+#[test]
 fn an_unlisted_address_is_dropped_after_one_failure_or_after_three_if_it_has_responded() {
     let mut pod = Pod::listing(&[1]);
     pod.members.introduce(7, 0);

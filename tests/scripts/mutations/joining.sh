@@ -26,6 +26,7 @@ joining "a named pod queues behind those that are gone" gossip/calls.rs \
     'member.is_named && member.asked.call == 0' 'member.wanted == Some(Priority::Join)'
 joining "untried addresses are named" gossip/members.rs '=> member.staying_process().is_some()' '=> !member.is_unavailable()'
 joining "an answer from before the start is remembered" gossip/members.rs 'is_new && has_run_beside_us' 'is_new'
+joining "a pod that has left DNS passes for a guest" gossip/members.rs 'self.acquaintances.forget(member.address);' ''
 joining "untried addresses take all slots" gossip/calls.rs 'in_doubt >= MAX_IN_DOUBT' 'false'
 
 joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_stalled(member, now_ms)' 'true'
