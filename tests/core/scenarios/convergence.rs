@@ -101,7 +101,15 @@ fn dead_addresses_delay_nobody_by_a_timeout() {
 #[test]
 fn shuffled_answers_of_48_addresses_add_up_to_all() {
     let settings = Settings { view: View::Drawn(48), ..hundred_nodes() };
-    let cost = slowest(&settings, 30, |_| {});
+    let cost = slowest(&settings, 30, |simulator| {
+        for node in &simulator.nodes {
+            assert_eq!((0..100).filter(|&peer| node.lists(peer)).count(), 99);
+        }
+
+        // The first write came before the answers had added up, and opened another tree's links.
+        simulator.put(0, "older", b"something else");
+        simulator.run_for(2 * SECOND_US);
+    });
     assert!(cost.seconds < 0.015, "{} s", cost.seconds);
 }
 
