@@ -207,6 +207,7 @@ impl SeenRevisions {
     /// Adopts the list of a peer whose entries we now hold in full. Evicts none of our own.
     pub fn inherit(&mut self, inherited: &[SeenRevision]) {
         let strength = |item: SeenRevision| (item.revision, item.is_marked);
+        let eviction_index = self.seen.len().max(EVICTION_INDEX);
 
         for &item in inherited {
             match self.index_of(item.node) {
@@ -214,7 +215,11 @@ impl SeenRevisions {
                     self.seen[index].item = item;
                     self.is_unsaved = true;
                 }
-                None if self.seen.len() < MAX_SEEN => {
+                None if eviction_index < MAX_SEEN => {
+                    // The peer's longest-known processes come last, and must not be the ones to go.
+                    if self.seen.len() == MAX_SEEN {
+                        self.seen.remove(eviction_index);
+                    }
                     self.seen.push(Seen { item, met_at_uptime_ms: None });
                     self.is_unsaved = true;
                 }
@@ -516,8 +521,9 @@ mod tests {
             seen.note_response(node, 5_000 + known_for_ms, LONG_MS);
         }
 
-        // The protection also holds on a node that has inherited the list.
+        // The protection also holds on a node that has met another new pod, and then inherited the list.
         let mut inherited = SeenRevisions::default();
+        inherited.record(at(3, 1));
         inherited.inherit(&Vec::from_iter(seen.all()));
         inherited.record(at(LONG_KNOWN, 2));
         flood(&mut inherited, 20_000);

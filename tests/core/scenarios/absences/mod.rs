@@ -8,6 +8,7 @@
 
 mod guests;
 mod fast_clocks;
+mod old_group;
 
 use super::{SECOND_US, Tally, add_counts, draw_event, swarm, swarm_from_env};
 use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
