@@ -211,6 +211,14 @@ impl Turn {
         }
     }
 
+    pub fn queued_questions(&self) -> usize {
+        self.to_ask.len()
+    }
+
+    pub fn clear_questions(&mut self) {
+        self.to_ask.clear();
+    }
+
     pub fn queue_want(&mut self, hash: u64) {
         if self.can_queue() {
             self.wanted.push(hash);

@@ -4,7 +4,9 @@ use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, member,
     seen, store, store_with, value, values,
 };
-use gossip_sidecar::{Entry, Limits, MAX_PENDING, Merged, Outcome, Store, Summary, Version};
+use gossip_sidecar::{
+    Entry, Identity, Limits, MAX_PENDING, Merged, Outcome, Store, Summary, Version,
+};
 
 const LIMITS: Limits = Limits { max_store_bytes: 10_000, tombstone_ttl_ms: u64::MAX / 2 };
 
@@ -240,20 +242,65 @@ fn a_deletion_reaches_a_full_node_that_lacks_more_keys_than_a_turn_can_queue() {
     }
 }
 
-#[test]
-fn a_comparison_that_is_too_long_to_finish_is_repeated_only_now_and_then() {
+/// Two full stores that share 400 keys, and otherwise differ in far more than a turn can queue.
+fn filled_apart() -> [Store; 2] {
     let limits = Limits { max_store_bytes: 8 << 20, ..LIMITS };
-    let [mut left, mut right] = [1, 2].map(|node| {
+    [1, 2].map(|node| {
         let mut full = Store::new(node, 1, limits);
-        for record in values(&format!("of {node}"), 5 * MAX_PENDING) {
+        let own = values(&format!("of {node}"), 5 * MAX_PENDING);
+        for record in values("shared", 400).into_iter().chain(own) {
             let _ = full.merge(record, WALL_MS);
         }
+
+        assert!(full.room() < 200);
         full.record_refused(200);
         full
-    });
+    })
+}
+
+#[test]
+fn overwrites_pass_between_large_full_stores_which_then_rest() {
+    let mut stores = filled_apart();
+    let shared = values("shared", 400);
+    for (number, record) in shared.iter().enumerate() {
+        let _ = stores[number % 2].put(record.key(), Vec::new(), None, WALL_MS);
+    }
+
+    let [left, right] = &mut stores;
+    exchange(left, right, WALL_MS + 1);
+    for store in [&left, &right] {
+        assert!(shared.iter().all(|record| store.get(record.key(), WALL_MS) == Some(&[])));
+    }
+
+    // The shorter values have made room, which the next exchanges fill.
+    let [.., last] = [2, 3, 4].map(|after_ms| exchange(left, right, WALL_MS + after_ms));
+    assert!(last.initiator.lacks_only_room);
+    assert_eq!(last.round_trips(), 1);
+}
+
+#[test]
+fn a_larger_node_catches_up_with_two_large_full_stores() {
+    let mut larger = Store::new(3, 1, Limits { max_store_bytes: 64 << 20, ..LIMITS });
+    for mut full in filled_apart() {
+        let has_caught_up =
+            |after_ms| exchange(&mut larger, &mut full, WALL_MS + after_ms).initiator.has_caught_up;
+        assert!((1..5).any(has_caught_up));
+        assert!(has_all(&larger, &contents(&full)));
+    }
+}
+
+#[test]
+fn a_comparison_that_has_lacked_more_than_room_is_repeated_now_and_then() {
+    let (mut large, mut small) = stores();
+    exchange(&mut small, &mut large, WALL_MS);
+    let withholding = Identity { withholds_up_to: Some(large.newest_version()), ..member() };
 
     for (after_ms, is_compared) in [(1, true), (60_000, false), (3_600_000, true)] {
-        let outcome = exchange(&mut left, &mut right, WALL_MS + after_ms);
+        let outcome = exchange_as(
+            (&mut small, member()),
+            (&mut large, withholding.clone()),
+            WALL_MS + after_ms,
+        );
         assert!(!outcome.initiator.is_conclusive());
         assert_eq!(outcome.round_trips() > 1, is_compared, "after {after_ms} ms");
     }
