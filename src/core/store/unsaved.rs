@@ -29,14 +29,17 @@ const SHORT_RENEWAL_TTL_MS: u64 = 300_000;
 /// bound for the size of the entry's record on disk.
 pub(super) const NOT_ON_DISK_BYTES: u64 = 56;
 
+/// The files may hold purged tombstones up to the quota divided by this.
+const MAX_DROPPED_DIVISOR: u64 = 16;
+
 /// The summary of all unsaved changes. All times are uptimes.
 pub struct Unsaved {
     scope: SaveScope,
     interval: SaveInterval,
     urgency: Urgency,
     /// Whether an entry was *lost*: purged from the store, while the files may still hold a value
-    /// of its key. The journal cannot record a purge, so only a new snapshot keeps a restore from
-    /// bringing that value back.
+    /// of its key, or too many such tombstones. The journal cannot record a purge, so only a new
+    /// snapshot keeps a restore from bringing them back.
     has_lost_entry: bool,
     /// What the entries would count against the quota that the store has dropped, but the files may
     /// still hold. A restore with a longer tombstone TTL needs room for them.
@@ -176,7 +179,12 @@ impl Unsaved {
     }
 
     /// Notes that an entry was removed without a tombstone.
-    pub(super) fn note_purged(&mut self, entry: &Entry, hid_unexpired_value: bool) {
+    pub(super) fn note_purged(
+        &mut self,
+        entry: &Entry,
+        hid_unexpired_value: bool,
+        max_store_bytes: u64,
+    ) {
         self.bytes -= unsaved_bytes(entry);
         self.settle_deferred(entry);
         self.note_dropped(entry);
@@ -190,7 +198,23 @@ impl Unsaved {
                 hid_unexpired_value && entry.is_unsaved()
             }
         };
-        if self.scope == SaveScope::Everything && restore_could_revive_key {
+        if restore_could_revive_key {
+            self.require_snapshot();
+        } else if !entry.is_ephemeral() || hid_unexpired_value {
+            self.limit_dropped(max_store_bytes);
+        }
+    }
+
+    /// Has the files rewritten if they hold many purged tombstones. A pod with a longer tombstone
+    /// TTL would restore those, and lose their room again.
+    pub(super) fn limit_dropped(&mut self, max_store_bytes: u64) {
+        if self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR {
+            self.require_snapshot();
+        }
+    }
+
+    fn require_snapshot(&mut self) {
+        if self.scope == SaveScope::Everything {
             self.has_lost_entry = true;
             self.note_change(Urgency::Soon);
         }

@@ -94,6 +94,7 @@ impl Store {
     pub(in crate::core) fn adopt(&mut self, mut restored: Self, save_interval: SaveInterval) {
         // A write may come before the saver exists, and must be saved too.
         restored.unsaved.track(save_interval);
+        restored.unsaved.limit_dropped(restored.limits.max_store_bytes);
 
         // A peer tells its expiry marks only once on a connection.
         restored.proof.marks.merge(&self.proof.marks);

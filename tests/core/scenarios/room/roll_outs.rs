@@ -2,13 +2,20 @@
 
 use super::volumes::SETTLES_WITHIN_MS;
 use super::{ENTRY_BYTES, Group, SECOND_US, SHORT_TTL_MS, add_counts};
-use gossip_sidecar::{Limits, USUAL_TOMBSTONE_TTL_MS, ceiling};
+use gossip_sidecar::{Entry, Limits, USUAL_TOMBSTONE_TTL_MS, ceiling};
 
 impl Group<'_> {
     /// Tombstones of a day fill the map, and the operator does what the 507 says.
     pub(super) fn shorten_ttl(&mut self) {
-        self.compact_shared_files();
+        self.let_shared_files_heal();
         self.roll_out(Limits { tombstone_ttl_ms: USUAL_TOMBSTONE_TTL_MS, ..self.usual_limits() });
+        let restored_bytes = self.simulator.nodes[self.pods[0]].store.size().tombstone_bytes;
+        assert!(
+            restored_bytes <= self.quota / 16,
+            "purged tombstones are back\n{}",
+            self.describe()
+        );
+
         let guest = self.maybe_start_guest();
         let keys = self.fill(self.pods[0], self.quota);
         self.run_for_ms(5_000);
@@ -42,7 +49,7 @@ impl Group<'_> {
             self.simulator.partition(&[absent]);
             self.replace(old, new);
         }
-        self.check_tombstones_stay(keys.len());
+        self.check_tombstones_stay(keys);
 
         self.simulator.heal();
         self.pods.push(absent);
@@ -67,7 +74,7 @@ impl Group<'_> {
             self.simulator.partition(&[vanished]);
             self.replace(old, new);
         }
-        self.check_tombstones_stay(keys.len());
+        self.check_tombstones_stay(keys);
 
         if self.happens("a restart of all pods, since the old pod is gone", 4) {
             self.simulator.kill(vanished);
@@ -88,11 +95,13 @@ impl Group<'_> {
     }
 
     #[track_caller]
-    fn check_tombstones_stay(&mut self, count: usize) {
+    fn check_tombstones_stay(&mut self, keys: &[String]) {
         self.run_for_ms(4 * SHORT_TTL_MS);
         self.check_traffic_is_idle();
         for &pod in &self.pods {
-            assert_eq!(self.simulator.nodes[pod].store.tombstones(), count, "{}", self.describe());
+            let store = &self.simulator.nodes[pod].store;
+            let has_tombstone = |key: &String| store.entry(key).is_some_and(Entry::is_tombstone);
+            assert!(keys.iter().all(has_tombstone), "{}", self.describe());
         }
     }
 

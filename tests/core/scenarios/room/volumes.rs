@@ -74,13 +74,11 @@ impl Group<'_> {
         });
     }
 
-    /// Has a snapshot written. A pod with a longer `TOMBSTONE_TTL` would otherwise restore the
-    /// purged tombstones of earlier episodes, and start with a full map.
-    pub(super) fn compact_shared_files(&mut self) {
+    /// Until a snapshot fits, shared files keep the tombstones that the pods have purged.
+    pub(super) fn let_shared_files_heal(&mut self) {
         if self.volumes.is_shared() {
             self.run_until_volumes_have_room();
-            self.roll_out(self.usual_limits());
-            self.run_for_ms(SETTLES_WITHIN_MS);
+            self.run_for_ms(HEALS_WITHIN_MS);
         }
     }
 
