@@ -6,7 +6,7 @@
 //! files one by one, each by a rename.
 
 use super::generations::{Generations, published_number};
-use super::inodes::limit_dirty_inodes;
+use super::inodes::{is_large, limit_dirty_inodes, note_files};
 use super::stamp::Stamp;
 use super::suspects::Suspects;
 use super::tree::{FileMode, STAGED, Tree, UNFINISHED, kind_of, remove_all};
@@ -63,6 +63,8 @@ impl MirrorFolder {
         remove_all(&path.join(UNFINISHED))?;
 
         let (visible, shown) = Visible::open(path, layout, mode)?;
+        note_files(shown.iter());
+
         let mut folder = Self {
             path: path.into(),
             visible,
@@ -194,6 +196,8 @@ impl MirrorFolder {
             Some(hash) => self.files.insert(name.to_owned(), hash),
             None => self.files.remove(name),
         };
+        note_files(self.files.keys());
+
         if hash == published {
             self.changed.remove(name);
             self.replaced.remove(name);
@@ -247,7 +251,7 @@ impl MirrorFolder {
 
     /// After a power cut, a file whose name has reached the disk before its content is empty.
     fn sync_staged(&self, names: &[&str]) -> io::Result<()> {
-        if names.len() > MAX_SINGLE_SYNCS {
+        if is_large() && names.len() > MAX_SINGLE_SYNCS {
             // Unlike a new descriptor, this one also gets the errors that earlier syncs have met.
             return Ok(rustix::fs::syncfs(&self.locked)?);
         }

@@ -17,7 +17,7 @@
 //! The link `..data` alone decides which tree is published. [`Generations::open`] rebuilds
 //! everything else from that link, so the process may be killed at any moment.
 
-use super::inodes::limit_dirty_inodes;
+use super::inodes::{limit_dirty_inodes, note_files};
 use super::tree::{
     FileMode, STAGED, Tree, UNFINISHED, kind_of, link_target, make_link, names_in, parents,
     remove_all,
@@ -78,8 +78,11 @@ impl Generations {
         let published = this.published();
         this.staged.clear()?;
 
+        let found = names_in(&published.root)?;
+        note_files(found.iter());
+
         let mut names = BTreeSet::new();
-        for name in names_in(&published.root)? {
+        for name in found {
             limit_dirty_inodes(&published.root);
             if published.path(&name).is_file() {
                 names.insert(name);

@@ -9,7 +9,10 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
+
+/// The inodes of this many files and subfolders fit into memory even if all of them are dirty.
+const MAX_SMALL_ENTRIES: usize = 1000;
 
 const MAX_DIRTY_INODES: u32 = 2000;
 
@@ -19,13 +22,35 @@ const HEADROOM_BYTES: usize = 4 << 20;
 
 const TMPFS_MAGIC: u32 = 0x0102_1994;
 
+static IS_LARGE: AtomicBool = AtomicBool::new(true);
 static DIRTY_INODES: AtomicU32 = AtomicU32::new(1);
 static USED_INODES: AtomicU32 = AtomicU32::new(1);
 
-/// Now and then syncs the file system. Call this for each file, link or folder that is made, and
-/// for each that is read, since reading may set the time of access.
+/// Tells from the names of all files whether the mirror is large.
+pub fn note_files<'a>(names: impl ExactSizeIterator<Item = &'a String>) {
+    let mut entries = names.len();
+    let mut previous = "";
+    for name in names {
+        if entries > MAX_SMALL_ENTRIES {
+            break;
+        }
+
+        let folders = name.match_indices('/').map(|(slash, _)| &name[..=slash]);
+        entries += folders.filter(|folder| !previous.starts_with(folder)).count();
+        previous = name;
+    }
+    IS_LARGE.store(entries > MAX_SMALL_ENTRIES, Relaxed);
+}
+
+/// Only a large mirror syncs its whole file system, since that waits for other programs' data too.
+pub fn is_large() -> bool {
+    IS_LARGE.load(Relaxed)
+}
+
+/// Now and then syncs the file system of a large mirror. Call this for each file, link or folder
+/// that is made, and for each that is read, since reading may set the time of access.
 pub fn limit_dirty_inodes(path: &Path) {
-    if DIRTY_INODES.fetch_add(1, Relaxed) % MAX_DIRTY_INODES == 0 {
+    if is_large() && DIRTY_INODES.fetch_add(1, Relaxed) % MAX_DIRTY_INODES == 0 {
         // If the disk fails, the sync of the batch says so too.
         let _ = File::open(path.parent().unwrap_or(path)).map(rustix::fs::syncfs);
     }
