@@ -20,23 +20,19 @@ pub fn describe_if_nearly_full(store: &Store, wall_ms: u64) -> Option<String> {
 }
 
 /// What takes the room.
-fn describe_use(store: &Store, wall_ms: u64) -> String {
+pub fn describe_use(store: &Store) -> String {
     let size = store.size();
-    let mut text = format!(
+    let plural = if store.tombstones() == 1 { "" } else { "s" };
+    format!(
         "the map takes {} % of MAX_STORE_BYTES ({}): {} for the values of {}, and {} for {} \
-         tombstones",
+         tombstone{plural}",
         store.bytes().saturating_mul(100) / size.max_bytes.max(1),
         readable_size(size.max_bytes),
         readable_size(size.value_bytes),
         format_key_count(store.live()),
         readable_size(size.tombstone_bytes),
         store.tombstones(),
-    );
-
-    if let Some(due_in_ms) = store.oldest_tombstone_due_in_ms(wall_ms) {
-        write!(text, ", of which the oldest ends in {}", readable_duration(due_in_ms));
-    }
-    text
+    )
 }
 
 /// The account, in one line.
@@ -44,7 +40,7 @@ pub fn describe(store: &Store, wall_ms: u64) -> String {
     let size = store.size();
     let excess_bytes = store.bytes().saturating_sub(size.max_bytes);
     let needed_bytes = excess_bytes + size.max_bytes / NOTABLE_DIVISOR;
-    let mut text = describe_use(store, wall_ms) + "; to make room, ";
+    let mut text = describe_use(store) + "; to make room, ";
 
     let freeable_bytes = store.totals().freeable_bytes();
     if freeable_bytes >= needed_bytes {
@@ -52,8 +48,11 @@ pub fn describe(store: &Store, wall_ms: u64) -> String {
     }
     if size.tombstone_bytes >= needed_bytes {
         write_step_for_tombstones(&mut text, store, wall_ms);
+    } else if freeable_bytes < needed_bytes && store.bytes() >= needed_bytes {
+        text += "delete keys and then ";
+        write_step_for_tombstones(&mut text, store, wall_ms);
     }
-    text + "raise MAX_STORE_BYTES and the memory limit"
+    text + "raise MAX_STORE_BYTES and the memory limit (see gossip-sidecar sizing)"
 }
 
 fn write_step_for_tombstones(text: &mut String, store: &Store, wall_ms: u64) {
@@ -88,7 +87,7 @@ mod tests {
     use crate::core::store::Limits;
 
     const NOW_MS: u64 = 1_700_000_000_000;
-    const RAISE: &str = "raise MAX_STORE_BYTES and the memory limit";
+    const RAISE: &str = "raise MAX_STORE_BYTES and the memory limit (see gossip-sidecar sizing)";
 
     fn full_store(value_bytes: usize) -> Store {
         let limits = Limits { max_store_bytes: 10_240, tombstone_ttl_ms: 600_000 };
@@ -111,8 +110,13 @@ mod tests {
     }
 
     #[test]
-    fn deleting_is_advised_only_if_it_frees_room() {
-        assert_eq!(steps(&full_store(40)), RAISE);
+    fn deleting_alone_is_advised_only_if_it_frees_room() {
+        assert_eq!(
+            steps(&full_store(40)),
+            format!(
+                "delete keys and then roll out a TOMBSTONE_TTL shorter than 10 min, or {RAISE}"
+            )
+        );
 
         let mut store = full_store(924);
         assert_eq!(steps(&store), format!("delete large values (up to 8.6 KiB), or {RAISE}"));
@@ -125,15 +129,15 @@ mod tests {
     }
 
     #[test]
-    fn a_map_of_tombstones_names_their_end_and_the_setting() {
+    fn a_map_of_tombstones_names_the_setting() {
         let mut store = full_store(1);
         delete_all(&mut store);
 
         assert!(describe_if_nearly_full(&store, NOW_MS).is_some());
         assert_eq!(
-            describe_use(&store, NOW_MS + 60_000),
+            describe_use(&store),
             "the map takes 99 % of MAX_STORE_BYTES (10.0 KiB): 0 B for the values of 0 keys, and \
-             10.0 KiB for 73 tombstones, of which the oldest ends in 9 min"
+             10.0 KiB for 73 tombstones"
         );
         assert_eq!(
             steps(&store),

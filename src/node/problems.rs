@@ -64,14 +64,21 @@ pub fn problems(node: &Node) -> ProblemList {
 
 /// Says that records or writes are refused, with the account of the map's room as the remedy.
 fn find_lack_of_room(node: &Node) -> Option<Symptom> {
-    let is_full = node.store().is_full();
-    let seen = if is_full {
-        "records from peers are refused, so this pod lacks writes that other pods have".to_owned()
-    } else {
-        node.incidents.current(ProblemKind::Full, node.uptime_ms())?
-    };
+    let store = node.store();
+    if store.is_full() {
+        let seen = "records from peers are refused, so this pod lacks writes that other pods have";
+        return Some(Symptom::Special {
+            seen: seen.into(),
+            remedy: room::describe(&store, wall_ms()),
+        });
+    }
 
-    Some(Symptom::Special { seen, remedy: room::describe(&node.store(), wall_ms()) })
+    let seen = node.incidents.current(ProblemKind::Full, node.uptime_ms())?;
+    let remedy = room::describe_if_nearly_full(&store, wall_ms()).unwrap_or_else(|| {
+        room::describe_use(&store)
+            + "; so there is room now, unless that write was larger than the rest"
+    });
+    Some(Symptom::Special { seen, remedy })
 }
 
 /// Pods that a network policy keeps apart may report any of three problems first.

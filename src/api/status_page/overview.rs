@@ -57,7 +57,7 @@ impl Overview<'_> {
             escape(out, reason, REASON_COLUMNS);
         } else if self.is_full {
             out.push_str("<b class=a>full</b> – this pod lacks writes that other pods have");
-        } else if self.room.is_some() {
+        } else if self.nearly_full().is_some() {
             out.push_str("<b class=a>ready, nearly full</b>");
         } else if self.problems.is_empty() {
             out.push_str("<b class=g>ready</b>");
@@ -81,10 +81,13 @@ impl Overview<'_> {
         write_facts(out, &facts);
     }
 
-    /// The problem `full` has the account already.
+    /// The account of the map's room, unless the problem `full` has it already.
+    fn nearly_full(&self) -> Option<&str> {
+        self.room.filter(|_| self.problems.iter().all(|problem| problem.kind != ProblemKind::Full))
+    }
+
     pub(super) fn write_room(&self, out: &mut String) {
-        let is_problem = self.problems.iter().any(|problem| problem.kind == ProblemKind::Full);
-        if let Some(account) = self.room.filter(|_| !is_problem) {
+        if let Some(account) = self.nearly_full() {
             writeln!(out, "<p><b class=a>nearly full</b> – {account}</p>");
         }
     }

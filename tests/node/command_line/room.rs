@@ -35,6 +35,9 @@ fn restart(node: &mut Node, settings: &[(&str, &str)]) {
 fn follow(step: &str, pods: &mut [Node]) {
     if step.starts_with("delete large values") {
         delete_items(&pods[0]);
+    } else if let Some(next_step) = step.strip_prefix("delete keys and then ") {
+        delete_items(&pods[0]);
+        follow(next_step, pods);
     } else if step.starts_with("roll out a TOMBSTONE_TTL shorter than 24 h") {
         pods.iter_mut().for_each(|pod| restart(pod, &[SHORT_TTL]));
     } else if let Some(rest) = step.strip_prefix("replace the pod at ") {
@@ -74,7 +77,7 @@ fn the_advice_for_a_map_of_large_values_works() {
 
 #[test]
 fn the_advice_for_a_map_of_small_values_works() {
-    assert_each_step_works(&["raise"], |pods| fill(&pods[0], 10));
+    assert_each_step_works(&["delete keys", "raise"], |pods| fill(&pods[0], 10));
 }
 
 #[test]
@@ -123,6 +126,11 @@ fn a_nearly_full_map_is_a_note_on_every_pod_and_a_refusal_is_logged() {
     }
     writer.wait_for_log(account);
     assert_eq!(writer.log().matches("refused with 507").count(), 1);
+    assert!(!writer.client().get("/").text().contains("nearly full"));
+
+    assert_eq!(writer.request("DELETE", "/map/first", b"").status, 204);
+    let problem = writer.client().get("/problems").text();
+    assert!(problem.contains("for 1 tombstone; so there is room now"), "{problem}");
 }
 
 #[test]
