@@ -41,7 +41,9 @@ macro_rules! problem_kinds {
 problem_kinds! {
     NotListed {
         name: "not_listed",
-        remedy: "the Service must exist in this namespace, be headless, select this pod and set \
+        remedy: "if the cluster's domain is not cluster.local, patch both DNS names as under \
+                 Another cluster domain in deploy/README.md, or set clusterDomain in the chart; \
+                 the Service must exist in this namespace, be headless, select this pod and set \
                  publishNotReadyAddresses; the pod must use the cluster's DNS, so its dnsPolicy \
                  must be ClusterFirst, or with hostNetwork ClusterFirstWithHostNet",
     }

@@ -66,7 +66,7 @@ pub const SETTINGS: [Setting; 36] = [
     Setting {
         name: "PEER_PORT",
         default: "46747",
-        help: "port on which the sidecars talk to each other; must be the same on all of them",
+        help: "port on which to listen for other sidecars, and to call those not given as HOST:PORT",
     },
     Setting {
         name: "PEER_BIND",
