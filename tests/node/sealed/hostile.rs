@@ -184,9 +184,13 @@ fn calls_under_another_key_for_another_cluster_or_without_a_key_are_refused() {
     assert_refused(&node, "nRefusedKey", 2);
 
     // Plain calls learn nothing, not even the node's id.
-    for (count, turn) in (1..).zip([empty_turn(), first_turn("key", "value"), "junk\n".into()]) {
+    for (turn, counter, count) in [
+        (empty_turn(), "nRefusedPlain", 1),
+        (first_turn("key", "value"), "nRefusedPlain", 2),
+        ("junk\n".into(), "nRefusedGrammar", 1),
+    ] {
         assert_eq!(send_and_read(&node, turn.as_bytes()), b"refuse protocol\n");
-        eventually("it is counted", || same(node.count("nRefusedPlain"), count));
+        eventually("it is counted", || same(node.count(counter), count));
     }
     assert_eq!((node.count("keys"), node.count("nInSyncs"), failures(&node)), (0, 0, 5));
     assert_takes(&node, &key, "honest");

@@ -1,8 +1,18 @@
-//! Many strangers at once, who replay a recorded first frame.
+//! Strangers: other programs, and many callers at once who replay a recorded first frame.
 
 use super::{Caller, first_turn, fresh_key, node, send_and_read};
 use crate::support::{eventually, same};
 use std::time::{Duration, Instant};
+
+#[test]
+fn an_http_request_is_not_taken_for_a_peer_without_a_key() {
+    let (node, _file) = node(&fresh_key());
+    send_and_read(&node, b"GET /metrics HTTP/1.1\r\nHost: pod\r\n\r\n");
+
+    node.wait_for_log("not the gossip protocol");
+    assert_eq!(node.count("nRefusedPlain"), 0);
+    assert!(!node.log().contains("GOSSIP_KEY_MODE requires"));
+}
 
 #[test]
 fn sessions_are_opened_at_a_bounded_pace() {
