@@ -101,9 +101,9 @@ fn respond(
     Ok(Response { status, ..Response::ok(JSON, body) })
 }
 
-/// The cure, `on` or `off`, for a value that looks like a boolean but is served as a string. An
-/// application that asks for a boolean gets its own default instead, so a kill switch does nothing.
-pub fn boolean_meant_by(value: &[u8]) -> Option<&'static str> {
+/// The cure for a value that looks like a boolean or like JSON, but is served as a string. An
+/// application that asks for that type gets its own default instead, so a kill switch does nothing.
+pub fn cure_for_string(value: &[u8]) -> Option<&'static str> {
     let word = as_text(value)?.trim_ascii();
     let is_boolean = matches!(word, "on" | "off" | "true" | "false");
     let is_like = |spelling: &str| word.eq_ignore_ascii_case(spelling);
@@ -111,9 +111,11 @@ pub fn boolean_meant_by(value: &[u8]) -> Option<&'static str> {
     if is_boolean {
         None
     } else if ["on", "true", "yes"].into_iter().any(is_like) {
-        Some("on")
+        Some("for a boolean, write on in lower case")
     } else if ["off", "false", "no"].into_iter().any(is_like) {
-        Some("off")
+        Some("for a boolean, write off in lower case")
+    } else if word.starts_with(['{', '[']) && Json::parse(word).is_err() {
+        Some("for an object or a list, write valid JSON")
     } else {
         None
     }

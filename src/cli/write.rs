@@ -8,7 +8,7 @@ use super::output::{note, print, print_pair, stdout_is_terminal};
 use super::read::explain_absence;
 use super::scan::{JsonLine, read_key, scan};
 use crate::api::encoding::{format_key_count, percent_encode};
-use crate::api::flags::boolean_meant_by;
+use crate::api::flags::cure_for_string;
 use crate::api::request::MAX_KEYS_TARGET_BYTES;
 use crate::config::Config;
 
@@ -181,7 +181,7 @@ impl FlagCheck {
             return None;
         }
 
-        let cure = boolean_meant_by(value)?;
-        Some(format!("the flag {key:?} is a string, not a boolean; for a boolean, write {cure}"))
+        let cure = cure_for_string(value)?;
+        Some(format!("the flag {key:?} is a string; {cure}"))
     }
 }

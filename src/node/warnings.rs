@@ -3,7 +3,7 @@
 
 use super::members::join_abridged;
 use crate::api::encoding::format_key_count;
-use crate::api::flags::boolean_meant_by;
+use crate::api::flags::cure_for_string;
 use crate::api::problems::ProblemKind;
 use crate::core::gossip::{Cause, Ready};
 use crate::core::store::{ClockStep, Entry, key_hash};
@@ -51,7 +51,7 @@ impl Incidents {
     }
 }
 
-/// Warns, once for each flag, of a value such as `False` that looks like a boolean but is a string.
+/// Warns, once for each flag, of a value such as `False` or broken JSON, which is served as a string.
 ///
 /// Flags are checked when they are evaluated and not when they are written. That is when they do
 /// harm, it covers defaults and other pods' writes, and it costs a write nothing.
@@ -63,7 +63,7 @@ pub struct FlagWarnings {
 
 impl FlagWarnings {
     pub fn check(&self, flag: &Entry) {
-        let Some(cure) = flag.value().and_then(boolean_meant_by) else { return };
+        let Some(cure) = flag.value().and_then(cure_for_string) else { return };
 
         let hash = key_hash(flag.key());
         let mut named = lock(&self.named);
@@ -75,9 +75,9 @@ impl FlagWarnings {
         let ending =
             if named.len() == MAX_FLAG_WARNINGS { "; no further flags are named" } else { "" };
         log::warn!(
-            "the flag {} is a string, so an application that asks for a boolean gets its fallback \
-             value: write {cure} in lower case, or put the value in double quotes if it is meant \
-             as a string{ending}",
+            "the flag {} is a string, so an application that asks for another type gets its \
+             fallback value: {cure}, or put the value in double quotes if it is meant as a \
+             string{ending}",
             abridged(flag.key())
         );
     }

@@ -49,11 +49,17 @@ fn a_value_has_the_type_that_it_is_written_in() {
 }
 
 #[test]
-fn the_log_warns_once_of_each_string_that_looks_like_a_boolean() {
+fn the_log_warns_once_of_each_string_that_looks_like_another_type() {
     let node = Node::alone(&[]);
-    for (name, value) in
-        [("a", "False\n"), ("b", "\u{feff}ON"), ("c", "off"), ("d", "\"no\""), ("e", "none")]
-    {
+    for (name, value) in [
+        ("a", "False\n"),
+        ("b", "\u{feff}ON"),
+        ("c", "off"),
+        ("d", "\"no\""),
+        ("e", "none"),
+        ("f", r#"{"percent": 5,}"#),
+        ("g", r#"{"percent": 5}"#),
+    ] {
         node.write(&format!("flags/{name}"), value);
     }
 
@@ -67,8 +73,10 @@ fn the_log_warns_once_of_each_string_that_looks_like_a_boolean() {
 
     let log = node.log();
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("is a string")).collect();
-    assert_eq!(lines.len(), 3, "{log}");
-    for (line, (key, cure)) in lines.iter().zip([("/a", "off"), ("/b", "on"), ("/z", "off")]) {
+    assert_eq!(lines.len(), 4, "{log}");
+    for (line, (key, cure)) in
+        lines.iter().zip([("/a", "off"), ("/b", "on"), ("/f", "valid"), ("/z", "off")])
+    {
         assert!(line.contains(key) && line.contains(&format!("write {cure} ")), "{line}");
     }
 }
