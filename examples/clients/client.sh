@@ -10,25 +10,70 @@
 # SIDECAR_TIMEOUT, in seconds [15].
 
 sidecar_get() {
-    [ $# -eq 1 ] || sidecar_fail "usage: sidecar_get KEY" || return
+    [ $# -eq 1 ] || { echo "usage: sidecar_get KEY" >&2; return 2; }
     sidecar_request GET "$1"
 }
 
 sidecar_put() {
-    [ $# -eq 2 ] || [ $# -eq 3 ] || sidecar_fail "usage: sidecar_put KEY VALUE [TTL]" || return
+    [ $# -eq 2 ] || [ $# -eq 3 ] || { echo "usage: sidecar_put KEY VALUE [TTL]" >&2; return 2; }
 
     # An argument of curl could hold only 128 KiB.
     printf %s "$2" | sidecar_request PUT "$1${3:+?ttl=$3}" --data-binary @-
 }
 
 sidecar_delete() {
-    [ $# -eq 1 ] || sidecar_fail "usage: sidecar_delete KEY" || return
+    [ $# -eq 1 ] || { echo "usage: sidecar_delete KEY" >&2; return 2; }
     sidecar_request DELETE "$1"
 }
 
 # sidecar_request METHOD TARGET [OPTION OF CURL]...
 sidecar_request() {
+    # The helpers are inside, so that `export -f` and `declare -f` pass them on to another shell along with this function.
+
+    # Only the sidecar's API answers a request without a key with 422.
+    sidecar_check_address() {
+        local status body
+        sidecar_send GET '' || return
+        case $status in
+        422) ;;
+        2?? | 404) sidecar_fail "${SIDECAR:-the default} is not the address of a sidecar, such as http://localhost:4747" ;;
+        *) sidecar_fail "$status $body" ;;
+        esac
+    }
+
+    # sidecar_send METHOD TARGET [OPTION OF CURL]...: sets the caller's $status and $body.
+    sidecar_send() {
+        local url=${SIDECAR:-http://localhost:4747}
+
+        # As the first option, --disable keeps curl from reading ~/.curlrc, which may change the output or repeat a write.
+        local options=(--disable --silent --show-error --noproxy '*' --globoff --path-as-is --max-time "${SIDECAR_TIMEOUT:-15}")
+        if [[ $url == /* ]]; then
+            options+=(--unix-socket "$url")
+            url=http://localhost
+        fi
+        [ -z "${SIDECAR_TOKEN:-}" ] || options+=(--oauth2-bearer "$SIDECAR_TOKEN")
+
+        # In this locale, a character is a byte.
+        local LC_ALL=C response
+        response=$(curl "${options[@]}" --request "$1" "${@:3}" --write-out ' %{size_download} %{http_code}' "${url%/}/map/$2") || return 2
+
+        status=${response: -3}
+        body=${response% * ???}
+
+        # With an option such as -o or --include, curl prints nothing or the headers, so the sizes cannot be compared.
+        [[ $# -gt 2 && (-z $body || $body == HTTP/*) ]] && return
+
+        local size=${response:${#body}+1}
+        [ ${#body} -ge "${size% *}" ] || sidecar_fail "the value is not text: bash cannot hold its NUL bytes"
+    }
+
+    sidecar_fail() {
+        printf '%s\n' "${1%$'\n'}" >&2
+        return 2
+    }
+
     local status body
+    [ $# -ge 2 ] || sidecar_fail "usage: sidecar_request METHOD TARGET [OPTION OF CURL]..." || return
     [[ $2 != *'#'* ]] || sidecar_fail "a # in a key must be written as %23" || return
 
     # Unless a proxy removes this part of the address, the sidecar takes it for the beginning of the key.
@@ -46,39 +91,5 @@ sidecar_request() {
     esac
 }
 
-# Only the sidecar's API answers a request without a key with 422.
-sidecar_check_address() {
-    local status body
-    sidecar_send GET '' || return
-    case $status in
-    422) ;;
-    2?? | 404) sidecar_fail "${SIDECAR:-the default} is not the address of a sidecar, such as http://localhost:4747" ;;
-    *) sidecar_fail "$status $body" ;;
-    esac
-}
-
-# sidecar_send METHOD TARGET [OPTION OF CURL]...: sets the caller's $status and $body.
-sidecar_send() {
-    local url=${SIDECAR:-http://localhost:4747}
-
-    # As the first option, --disable keeps curl from reading ~/.curlrc, which may change the output or repeat a write.
-    local options=(--disable --silent --show-error --noproxy '*' --globoff --path-as-is --max-time "${SIDECAR_TIMEOUT:-15}")
-    if [[ $url == /* ]]; then
-        options+=(--unix-socket "$url")
-        url=http://localhost
-    fi
-    [ -z "${SIDECAR_TOKEN:-}" ] || options+=(--oauth2-bearer "$SIDECAR_TOKEN")
-
-    # In this locale, a character is a byte.
-    local LC_ALL=C response
-    response=$(curl "${options[@]}" --request "$1" "${@:3}" --write-out ' %{size_download} %{http_code}' "${url%/}/map/$2") || return 2
-
-    status=${response: -3}
-    body=${response% * ???}
-    [ "${response:${#body}}" = " ${#body} $status" ] || sidecar_fail "the value is not text: bash cannot hold its NUL bytes"
-}
-
-sidecar_fail() {
-    printf '%s\n' "${1%$'\n'}" >&2
-    return 2
-}
+# Defines the helpers at once, for scripts that export them by name.
+sidecar_request 2>/dev/null || true

@@ -65,6 +65,28 @@ outcome() {
     echo "$? $output"
 }
 
+check_curl_options() {
+    local file=$scratch/value
+    same "$(outcome sidecar_request GET bytes -o "$file"), $(tr '\0' 0 <"$file")" '0 , a0b' "shell: -o saves any value in a file"
+    same "$(outcome sidecar_request GET absent -o "$file")" '1 ' "shell: an absent key gives 1 with -o too"
+
+    sidecar_put sky blue
+    same "$(outcome sidecar_request GET sky --include | sed -n '1p; $p')" $'0 HTTP/1.1 200 OK\r\nblue' "shell: --include adds the headers"
+    same "$(outcome sidecar_request HEAD sky --head | sed -n 1p)" $'0 HTTP/1.1 200 OK\r' "shell: --head prints them"
+}
+
+check_child_shells() {
+    local functions=(sidecar_get sidecar_put sidecar_delete sidecar_request) helpers=(sidecar_send sidecar_check_address sidecar_fail)
+    local calls='sidecar_get; sidecar_put sea green; sidecar_get sea; sidecar_delete sea; sidecar_get sea'
+    local expected=$'1 usage: sidecar_get KEY\ngreen' names
+
+    for names in "${functions[*]}" "${functions[*]} ${helpers[*]}"; do
+        same "$(outcome env SIDECAR="$SIDECAR" bash -euc "source '$clients/client.sh'; export -f $names; bash -c '$calls'")" \
+            "$expected" "shell: a child works after export -f $names"
+    done
+    same "$(outcome env SIDECAR="$SIDECAR" bash -c "$(declare -f "${functions[@]}"); $calls")" "$expected" "shell: and with declare -f"
+}
+
 check_shell() {
     # shellcheck source=examples/clients/client.sh
     source "$clients/client.sh"
@@ -81,6 +103,10 @@ check_shell() {
 
     printf 'a\0b' | fetch -X PUT --data-binary @- "${url[1]}/map/bytes"
     same "$(sidecar_get bytes 2>/dev/null; echo $?)" 2 "shell: so does a value that bash would cut"
+    same "$(sidecar_request GET bytes --max-time 60 2>/dev/null; echo $?)" 2 "shell: also with an option of curl"
+
+    check_curl_options
+    check_child_shells
 
     SIDECAR=http://$net.2:8081
     same "$(outcome sidecar_get a | cut -c-6)" '2 curl' "shell: so does a sidecar that is down"
