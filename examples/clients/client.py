@@ -24,6 +24,7 @@ from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
+from uuid import UUID
 
 DEFAULT_ADDRESS = "http://localhost:4747"
 
@@ -588,8 +589,10 @@ def _refusal(status: int, body: bytes) -> SidecarError:
 def _key_text(key: object) -> str:
     if isinstance(key, str):
         return key
-    if isinstance(key, bytes):
+    if isinstance(key, (bytes, bytearray)):
         return key.decode()
+    if isinstance(key, UUID):
+        return str(key)
     if isinstance(key, int) and not isinstance(key, bool):
         return f"{key:d}"
     raise TypeError(f"a key or a prefix must be text or a whole number, but is {key!r}")

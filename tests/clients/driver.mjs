@@ -56,12 +56,34 @@ const calls = {
     while (!existsSync(until_file)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 10);
     return client.put(key, key);
   },
+  async idioms({ key }) {
+    const shared = { ttl: 60_000, wait: 60_000, replicas: "all" };
+    const deletions = [];
+    await client.put("a", "1", shared);
+    await client.put("b", "1", false);
+    await client.put("c", "1");
+    new Set(["b"]).forEach((...all) => deletions.push(client.delete(...all)));
+
+    return {
+      "map with get": String(await Promise.all([key, key].map(client.get.bind(client)))) === "yes,yes",
+      "map with entries": (await [key].map(client.entries.bind(client))[0]).has(key),
+      "map with delete": await ["c"].map(client.delete.bind(client))[0],
+      "map with a copy's get": String([key, key].map(copy.get, copy)) === "yes,yes",
+      "forEach of a Set": await deletions[0],
+      "the options of put for delete": await client.delete("a", shared),
+      "condition && options": (await client.get(key, false)) === "yes",
+      "an id as a key": (await client.get({ toString: () => key })) === "yes",
+    };
+  },
   slips() {
     const slips = [
       ["if_absent", () => client.put("bans/7", "new", { if_absent: true })],
       ["600000", () => client.put("bans/7", "new", 600000)],
       ["ifAbsent", () => client.delete("bans/7", { ifAbsent: true })],
       ["off", () => client.get("bans/7", "off")],
+      ["5000", () => client.get("bans/7", 5000)],
+      ["bans/8", () => client.get(["bans/7", "bans/8"])],
+      ["Promise", () => client.get(Promise.resolve("bans/7"))],
       ["limit", () => client.entries("bans/", { limit: 1 })],
       ["undefined", () => client.put(undefined, "new")],
       ["id: 7", () => client.get({ id: 7 })],

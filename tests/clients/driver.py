@@ -4,6 +4,7 @@ import json
 import sys
 import threading
 import time
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -74,6 +75,12 @@ class Calls:
         while not Path(until_file).exists():
             time.sleep(0.01)
         return self.client.put(key, key)
+
+    def idioms(self, key):
+        return {
+            "a bytearray as a key": self.client.get(bytearray(key.encode())) == "yes",
+            "a UUID as a prefix": list(self.client.entries(uuid.UUID(key))) == [key],
+        }
 
     def slips(self):
         slips = [

@@ -442,6 +442,20 @@ def a_slip_is_an_error_that_names_it(stage):
 
 
 @scenario(languages=("Python", "Node"), over_socket=False)
+def an_idiom_of_the_language_is_no_slip(stage):
+    key = "123e4567-e89b-12d3-a456-426614174000"
+    [sidecar] = stage.sidecars(1)
+    sidecar.put(key, b"yes")
+    client = stage.client(sidecar)
+    client.follow("")
+
+    idioms = client.call("idioms", key)
+
+    assert idioms
+    same(idioms, dict.fromkeys(idioms, True))
+
+
+@scenario(languages=("Python", "Node"), over_socket=False)
 def a_number_is_a_key(stage):
     [sidecar] = stage.sidecars(1)
     client = stage.client(sidecar)
