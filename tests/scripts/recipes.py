@@ -24,6 +24,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import types
 from pathlib import Path
 from unittest import mock
 
@@ -115,9 +116,6 @@ def check_demo():
         for name in scripts:
             Path(folder, name).write_text(recipe(name))
 
-        # One of the commands deletes this key, and would fail without it.
-        put(f"http://{demo.addresses[0]}", "sessions/SESSION", "user")
-
         for command in ["sh offer.sh", "sh route.sh", *commands]:
             shell = ["sh", "-c", f"{demo.export_line}\n{command.replace('send-report', 'true')}"]
             result = subprocess.run(shell, env={"PATH": os.environ["PATH"]}, cwd=folder, check=False, timeout=HANG_LIMIT_SECS)
@@ -170,22 +168,111 @@ def check_cache(group):
     same("cache: other entries stay", cached("kept", prices.get), 1)
 
 
+def logins_recipe():
+    """The functions of both blocks. The second imports the first."""
+    names = module("logins.py")
+    with mock.patch.dict(sys.modules, logins=types.SimpleNamespace(**names)):
+        return types.SimpleNamespace(**names | module("renewal.py"))
+
+
+def error_status(function, *arguments, **options):
+    try:
+        function(*arguments, **options)
+    except SidecarError as error:
+        return error.status
+    return None
+
+
+def store_bytes(pod):
+    return requests.get(f"{pod.url}/stats", headers={"Accept": "application/json"}).json()["storeBytes"]
+
+
 def check_logins(group):
-    logins = module("logins.py")
+    logins = logins_recipe()
     first, second, _ = clients = [Client(pod.url) for pod in group.pods]
 
-    def renew():
-        second.put("sessions/7", "alice", ttl=3600, replicas="all", wait=60)
+    logins.log_in(first, "brief", "alice", ttl=5)
+    logins.log_out(first, "brief")
+    same("log-ins: a log-out takes room", store_bytes(group.pods[0]) > 0, True)
+    eventually("log-ins: but only until the session would have ended", lambda: store_bytes(group.pods[0]) == 0)
+
+    logins.log_in(second, "secret", "alice")
+    same("log-ins: all pods know the session", [logins.is_logged_in(it, "secret") for it in clients], [True] * 3)
+    same("log-ins: it is not active without its second key", logins.is_active(second, "secret"), False)
+
+    before = store_bytes(group.pods[1])
+    logins.renew(second, "secret")
+    eventually("log-ins: a renewal makes it active", lambda: all(logins.is_active(it, "secret") for it in clients))
+    same("log-ins: the page has a renewal's size", f"takes {store_bytes(group.pods[1]) - before} bytes" in PAGE, True)
+    same("log-ins: neither key shows the cookie", ["secret" in str(it) for it in first.entries("").items()], [False] * 2)
+
+    logins.log_out(first, "secret")
+    logins.renew(second, "secret")
+    until("the late renewal is everywhere", lambda: all(it.entries("") == second.entries("") for it in clients))
+    same("log-ins: a renewal after the log-out does not undo it", [logins.is_active(it, "secret") for it in clients], [False] * 3)
+
+
+def check_logins_in_full_map(group):
+    logins = logins_recipe()
+    first, second, _ = clients = [Client(pod.url) for pod in group.pods]
+    promised = int(re.search(r"4 MiB bear ([\d ]+) log-ins", PAGE)[1].replace(" ", ""))
+
+    count = 0
+    while not (status := error_status(logins.log_in, first, str(count), "u" * 36)):
+        count += 1
+    same(f"log-ins: {count} fill the map, as the page says", (status, count // 1000 * 1000), (507, promised))
+
+    same("log-ins: the full map has the sessions", [logins.is_logged_in(it, "0") for it in clients], [True] * 3)
+    for cookie in range(count):
+        logins.log_out(second, str(cookie))
+    same("log-ins: all of them can log out", [it.entries("") for it in clients], [{}] * 3)
+
+
+def check_logins_beside_dead_pod(group):
+    logins = logins_recipe()
+    *living, dead = group.pods
+    first, second = (Client(pod.url) for pod in living)
+
+    dead.kill()
+    same("log-ins: a dead pod still counts as ready", error_status(first.put, "probe", "1", replicas="ready"), 504)
+    logins.log_in(first, "cookie", "alice")
+    eventually("log-ins: a log-in survives that", lambda: logins.is_logged_in(second, "cookie"))
+    same("log-ins: a log-out reports it", error_status(logins.log_out, first, "cookie"), 504)
+    eventually("log-ins: the living pods refuse the session anyway", lambda: not logins.is_logged_in(second, "cookie"))
+
+
+def sessions_after_crash(stack, **settings):
+    """Two users log in, one logs out, and the only pod crashes. Returns who is logged in after its restart."""
+    logins = logins_recipe()
+    start = functools.partial(Node, stack, PODS[0], PODS[:1], **settings)
+    pod = start()
+    sidecar = Client(pod.url)
 
     def logged_in():
-        return [logins["is_logged_in"](client, 7) for client in clients]
+        return [it for it in ["stays", "leaves"] if logins.is_logged_in(sidecar, it)]
 
-    logins["log_in"](second, 7, "alice")
-    same("log-ins: all pods know the session", logged_in(), [True] * 3)
+    logins.log_in(sidecar, "stays", "alice")
+    logins.log_in(sidecar, "leaves", "bob")
+    if "SNAPSHOT_FILE" in settings:
+        pod.process.terminate()  # A graceful stop saves the sessions.
+        pod.process.wait(HANG_LIMIT_SECS)
+        pod = start()
 
-    logins["log_out"](first, 7)
-    renew()
-    same("log-ins: a renewal that comes after the log-out does not undo it", logged_in(), [False] * 3)
+    logins.log_out(sidecar, "leaves")
+    same("log-ins: one session is left before the crash", logged_in(), ["stays"])
+    pod.kill()
+    start()
+    return logged_in()
+
+
+def check_logins_after_crash():
+    with contextlib.ExitStack() as stack:
+        same("log-ins: without snapshots, a crash logs everybody out", sessions_after_crash(stack), [])
+
+    # With this interval, the crash comes before the next save on any machine.
+    with tempfile.TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
+        found = sessions_after_crash(stack, SNAPSHOT_FILE=f"{folder}/map", SNAPSHOT_INTERVAL="1h")
+        same("log-ins: with snapshots, it undoes the last log-out", found, ["stays", "leaves"])
 
 
 def offer_requests(url, all_started):
@@ -468,13 +555,18 @@ def main():
 
     # The rate limit is first, since it forks, and the others leave threads behind.
     with_programs = [check_nginx, check_nginx_stop, check_prometheus, check_traefik, check_traefik_with_files]
-    for check in [check_rate_limit, check_openfeature, check_cache, check_logins, check_rollout, *with_programs]:
+    for check in [check_rate_limit, check_openfeature, check_cache, check_rollout, *with_programs]:
         with contextlib.ExitStack() as stack:
             check(Group(stack))
 
     with contextlib.ExitStack() as stack:
         check_leader(Group(stack, READY_DNS_NAME=",".join(PODS[:2])))
 
+    for check in [check_logins, check_logins_in_full_map, check_logins_beside_dead_pod]:
+        with contextlib.ExitStack() as stack:
+            check(Group(stack, READY_DNS_NAME=",".join(PODS), MAX_STORE_BYTES="4MiB"))
+
+    check_logins_after_crash()
     check_demo()
     finish("recipes")
 
