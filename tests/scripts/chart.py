@@ -25,11 +25,25 @@ PATCH = ROOT / "deploy/example/helm.patch"
 PAGE = (ROOT / "docs/HELM.md").read_text()
 ANNOTATIONS = '      annotations: {{- include "gossip-sidecar.annotations" . | nindent 8 }}\n'
 
-# The settings that have values of their own, or that the chart derives.
-OWN_SETTINGS = {
-    "CLIENT_PORT", "CLIENT_SOCKET", "API_TOKEN_FILE", "API_READ_TOKEN_FILE", "METRICS_BIND", "PEER_PORT", "MY_POD_IP", "MY_POD_NAME",
-    "CLUSTER", "GOSSIP_KEY_FILE", "GOSSIP_KEY_MODE", "MAX_STORE_BYTES", "DEFAULTS_DIR", "SNAPSHOT_FILE", "LOG_CHANGES",
+# The settings that have values of their own.
+OWN_VALUES = {
+    "CLIENT_PORT": "ports.client",
+    "PEER_PORT": "ports.peer",
+    "METRICS_BIND": "ports.health",
+    "CLIENT_SOCKET": "socket.enabled",
+    "API_TOKEN_FILE": "token.existingSecret",
+    "API_READ_TOKEN_FILE": "token.existingReadSecret",
+    "CLUSTER": "group",
+    "GOSSIP_KEY_FILE": "encryption.existingSecret",
+    "GOSSIP_KEY_MODE": "encryption.mode",
+    "MAX_STORE_BYTES": "maxStoreBytes",
+    "DEFAULTS_DIR": "defaults",
+    "SNAPSHOT_FILE": "snapshots.enabled",
+    "LOG_CHANGES": "logChanges",
 }
+
+# With those that the chart derives.
+OWN_SETTINGS = {*OWN_VALUES, "MY_POD_IP", "MY_POD_NAME"}
 
 # Variables that only Kubernetes reads, to put the names in DNS together.
 PARTS_OF_NAMES = {"MY_POD_NAMESPACE", "MY_POD_SERVICE", "MY_POD_READY_SERVICE", "GOSSIP_SERVICE"}
@@ -58,7 +72,8 @@ MISTAKES = [
     ({"settings": {"MAX_KEY_BYTES": "1MiB"}}, "MAX_KEY_BYTES"),
     ({"settings": {"CLIENT_BIND": "127.0.0.1,0.0.0.0"}}, "CLIENT_BIND"),
     ({"settings": {"LOG_LEVEL": False}}, "LOG_LEVEL"),
-    ({"settings": {"PEER_PORT": "1234"}}, "PEER_PORT"),
+    ({"settings": {"MY_POD_IP": "10.0.0.1"}}, "MY_POD_IP"),
+    *(({"settings": {name: "1234"}}, f"set gossip-sidecar.{value} instead") for name, value in OWN_VALUES.items()),
     ({"ports": {"client": 46748}}, "ports"),
     ({"mesh": {"enabled": True}}, "gossip-sidecar.annotations"),
     ({"mesh": {"enabled": True}, "encryption": {"enabled": False}}, "encryption.enabled"),

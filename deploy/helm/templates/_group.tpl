@@ -67,6 +67,27 @@ securityContext:
 {{- /* Helm removes a key that is left empty. */ -}}
 {{- $_ := set $values "settings" ($values.settings | default dict) -}}
 
+{{- /* The schema lets these pass, so that the error can name the right value. */ -}}
+{{- range $name, $value := dict
+  "CLIENT_PORT" "ports.client"
+  "PEER_PORT" "ports.peer"
+  "METRICS_BIND" "ports.health"
+  "CLIENT_SOCKET" "socket.enabled"
+  "API_TOKEN_FILE" "token.existingSecret"
+  "API_READ_TOKEN_FILE" "token.existingReadSecret"
+  "CLUSTER" "group"
+  "GOSSIP_KEY_FILE" "encryption.existingSecret"
+  "GOSSIP_KEY_MODE" "encryption.mode"
+  "MAX_STORE_BYTES" "maxStoreBytes"
+  "DEFAULTS_DIR" "defaults"
+  "SNAPSHOT_FILE" "snapshots.enabled"
+  "LOG_CHANGES" "logChanges"
+-}}
+{{- if hasKey $values.settings $name -}}
+{{- fail (printf "gossip-sidecar.settings.%s has a value of its own: set gossip-sidecar.%s instead" $name $value) -}}
+{{- end -}}
+{{- end -}}
+
 {{- range $name, $most := dict "MAX_KEY_BYTES" "64Ki" "MAX_VALUE_BYTES" "16Mi" -}}
 {{- $bytes := include "gossip-sidecar.bytes" (list (print "settings." $name) (get $values.settings $name | default 1)) -}}
 {{- if gt (int64 $bytes) (include "gossip-sidecar.bytes" (list $name $most) | int64) -}}
