@@ -59,7 +59,7 @@ struct Node {
     /// The hash map: each key's value and version. A deleted key leaves a *tombstone* for a day.
     store: Store,
     /// The peers that DNS lists.
-    members: Members<SocketAddr>,
+    members: Members,
     /// Whether this node has copied the map yet. Until then, it tells its peers that it is starting.
     lifecycle: Lifecycle,
     /// Notices if this node was away for so long that its peers may have dropped tombstones. The node
@@ -119,7 +119,7 @@ fn gossip(node: &Mutex<Node>, names: &[&str], peer_port: u16) {
 }
 
 /// Resolves `HOST:PORT` or `HOST`. A headless Service has one address for each pod.
-fn look_up(name: &str, peer_port: u16) -> Resolution<SocketAddr> {
+fn look_up(name: &str, peer_port: u16) -> Resolution {
     match name.to_socket_addrs().or_else(|_| (name, peer_port).to_socket_addrs()) {
         Ok(addresses) => Resolution::Complete(addresses.collect()),
         Err(_) => Resolution::Unknown,
@@ -410,13 +410,13 @@ impl Node {
         })
     }
 
-    fn parts(&mut self) -> (&mut Store, GossipState<'_, SocketAddr>, Now) {
+    fn parts(&mut self) -> (&mut Store, GossipState<'_>, Now) {
         let Self { store, members, lifecycle, recovery, now, .. } = self;
         (store, GossipState { members, lifecycle, recovery }, *now)
     }
 
     /// Returns whom to call: one random peer, or all while this node is starting or has been away.
-    fn begin_round(&mut self, answers: Vec<Resolution<SocketAddr>>) -> Vec<SocketAddr> {
+    fn begin_round(&mut self, answers: Vec<Resolution>) -> Vec<SocketAddr> {
         for (name, answer) in answers.into_iter().enumerate() {
             self.members.record_look_up(name, answer, self.now.uptime_ms);
         }

@@ -3,7 +3,6 @@
 
 use super::workers::SessionId;
 use crate::core::gossip::{Members, Question, Replication};
-use std::net::SocketAddr;
 
 #[derive(Default)]
 pub struct BlockedWrites {
@@ -25,7 +24,7 @@ impl BlockedWrites {
     }
 
     /// The sessions whose writes have all their confirmations.
-    pub fn complete(&self, members: &Members<SocketAddr>, now_ms: u64) -> Vec<SessionId> {
+    pub fn complete(&self, members: &Members, now_ms: u64) -> Vec<SessionId> {
         let writes = self.writes.iter();
         let complete = writes.filter(|(_, replication)| replication.is_complete(members, now_ms));
         complete.map(|&(session, _)| session).collect()

@@ -3,13 +3,12 @@
 
 use crate::api::{TextFormat, json};
 use crate::core::gossip::{Member, Members, ReplicaCount, Replication};
-use std::net::SocketAddr;
 
 /// The most peers that a message names.
 const MAX_NAMED_PEERS: usize = 10;
 
 /// The body of `/peers`: one line for each member, or JSON.
-pub fn peers_text(members: &Members<SocketAddr>, format: TextFormat, uptime_ms: u64) -> String {
+pub fn peers_text(members: &Members, format: TextFormat, uptime_ms: u64) -> String {
     let fields_of = |member| fields(member, uptime_ms);
     let all = members.all().iter();
 
@@ -25,7 +24,7 @@ pub fn peers_text(members: &Members<SocketAddr>, format: TextFormat, uptime_ms: 
 
 /// Explains which confirmations a write lacked when its wait timed out.
 pub fn describe_missing_replicas(
-    members: &Members<SocketAddr>,
+    members: &Members,
     replication: Replication,
     uptime_ms: u64,
 ) -> String {
@@ -72,7 +71,7 @@ struct Field {
 
 type Fields = [Field; 5];
 
-fn fields(member: &Member<SocketAddr>, uptime_ms: u64) -> Fields {
+fn fields(member: &Member, uptime_ms: u64) -> Fields {
     let process = member.process.as_deref();
     let text = |name, value| Field { name, value, is_number: false };
     let number = |name, value| Field { name, value, is_number: true };
@@ -90,7 +89,7 @@ fn fields(member: &Member<SocketAddr>, uptime_ms: u64) -> Fields {
     ]
 }
 
-fn text_line(member: &Member<SocketAddr>, fields: &Fields) -> String {
+fn text_line(member: &Member, fields: &Fields) -> String {
     let mut line = member.address.to_string();
     for field in fields {
         line.extend([" ", field.name, "=", field.value.as_deref().unwrap_or("unknown")]);
@@ -102,7 +101,7 @@ fn text_line(member: &Member<SocketAddr>, fields: &Fields) -> String {
     line + "\n"
 }
 
-fn json_object(member: &Member<SocketAddr>, fields: Fields) -> String {
+fn json_object(member: &Member, fields: Fields) -> String {
     let mut properties = vec![("address", json::quoted(&member.address.to_string()))];
     for field in fields {
         let value = match field.value {
@@ -127,7 +126,7 @@ mod tests {
 
     #[test]
     fn members_are_written_for_people_and_as_json() {
-        let [first, second] = [1, 2].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+        let [first, second] = [1, 2].map(crate::at_port);
         let mut members = Members::default();
         members.set_listed(&[first, second], 0);
         members.record_failed_exchange(second, Failure::default(), 0);

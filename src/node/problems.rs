@@ -13,7 +13,6 @@ use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
 use crate::config::Host;
 use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, Member, Members, Shortfall};
-use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A change that has been due for this long, and is not on disk, is a problem.
@@ -102,7 +101,7 @@ pub fn describe_overdue_save(node: &Node) -> Option<String> {
 }
 
 /// Says that the second Service has listed nobody for longer than DNS lags, and for how long.
-pub fn describe_none_ready(node: &Node, members: &Members<SocketAddr>) -> Option<(String, u64)> {
+pub fn describe_none_ready(node: &Node, members: &Members) -> Option<(String, u64)> {
     let lasted_ms = node.lifecycle().none_ready_for_ms(members)?;
     if lasted_ms < members.discovery.lag_ms().min(MAX_NONE_READY_MS) {
         return None;
@@ -144,7 +143,7 @@ impl Symptom {
 /// One look at a node.
 struct Inspection<'a> {
     node: &'a Node,
-    members: &'a Members<SocketAddr>,
+    members: &'a Members,
     lack_of_room: Option<Symptom>,
     clock_fault: Option<ClockFault>,
     oldest_record_age_ms: u64,
@@ -311,11 +310,7 @@ impl Inspection<'_> {
 
     /// Reports the listed peers that match `is_selected` and with which exchanges fail. Once the
     /// grace period of some of them is over, only those are named.
-    fn failing_peers(
-        &self,
-        lead_in: &str,
-        is_selected: fn(&Member<SocketAddr>) -> bool,
-    ) -> Option<Symptom> {
+    fn failing_peers(&self, lead_in: &str, is_selected: fn(&Member) -> bool) -> Option<Symptom> {
         let selected = self.members.listed().filter(|peer| is_selected(peer));
         let failing = selected.filter_map(|peer| Some((peer, peer.failing()?.since_ms)));
         let earliest_ms = failing.clone().map(|(_, since_ms)| since_ms).min()?;
@@ -417,14 +412,14 @@ fn join_names(hosts: &[Host]) -> String {
     join_abridged(&mut hosts.iter().map(|host| host.name.clone()))
 }
 
-fn is_refusing(member: &Member<SocketAddr>) -> bool {
+fn is_refusing(member: &Member) -> bool {
     let is_incompatible = member.refused_at_ms.is_some();
     let has_refused_last_exchange = member.failing().is_some_and(|streak| streak.latest.is_refusal);
     is_incompatible || has_refused_last_exchange
 }
 
 /// The addresses of the peers, followed by the latest error of the first peer that has one.
-fn describe<'a>(peers: impl Iterator<Item = &'a Member<SocketAddr>>) -> String {
+fn describe<'a>(peers: impl Iterator<Item = &'a Member>) -> String {
     let peers: Vec<_> = peers.collect();
     let addresses = join_abridged(&mut peers.iter().map(|peer| peer.address.to_string()));
 
@@ -462,12 +457,12 @@ mod tests {
         node
     }
 
-    fn listing() -> Resolution<SocketAddr> {
-        Complete(vec![SocketAddr::from(([10, 0, 0, 1], 46747))])
+    fn listing() -> Resolution {
+        Complete(vec![([10, 0, 0, 1], 46747).into()])
     }
 
     /// Returns the list of problems after the look-up.
-    fn look_up(node: &Node, name: usize, answer: Resolution<SocketAddr>, at_s: u64) -> String {
+    fn look_up(node: &Node, name: usize, answer: Resolution, at_s: u64) -> String {
         node.members().record_look_up(name, answer, at_s * 1000);
         problems(node).text()
     }

@@ -4,7 +4,6 @@ use crate::api::units::readable_size;
 use crate::api::{ProblemKind, Response};
 use crate::core::gossip::{LargerPod, Lifecycle, Members};
 use crate::sys::limiter::Limiter;
-use std::net::SocketAddr;
 
 /// A full map stays full for long, and each line has the whole account.
 const LINES_A_MINUTE: u32 = 1;
@@ -30,7 +29,7 @@ pub(super) fn warn_of_refused_records(account: impl FnOnce() -> String) {
 }
 
 /// Warns at once of a stalled roll-out, since a startup probe may soon kill the process.
-pub(super) fn warn_of_larger_pod(members: &Members<SocketAddr>, lifecycle: &Lifecycle) {
+pub(super) fn warn_of_larger_pod(members: &Members, lifecycle: &Lifecycle) {
     static LOG: Limiter = Limiter::new(LINES_A_MINUTE);
 
     let Some(seen) = describe_larger_pod(members, lifecycle) else { return };
@@ -39,10 +38,7 @@ pub(super) fn warn_of_larger_pod(members: &Members<SocketAddr>, lifecycle: &Life
 }
 
 /// Names the pod that keeps this node from becoming ready by its size, if there is one.
-pub(super) fn describe_larger_pod(
-    members: &Members<SocketAddr>,
-    lifecycle: &Lifecycle,
-) -> Option<String> {
+pub(super) fn describe_larger_pod(members: &Members, lifecycle: &Lifecycle) -> Option<String> {
     let LargerPod { address, size, .. } = lifecycle.outgrown_by(members)?;
     Some(format!(
         "not ready, since the {} of values at {address}, whose MAX_STORE_BYTES is {}, do not fit \

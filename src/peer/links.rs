@@ -26,14 +26,14 @@ pub struct Links {
     node: Arc<Node>,
     state: Mutex<LinkState>,
     /// The threads that run the exchanges that we open. There are no members before these exist.
-    callers: OnceLock<Arc<Pool<Call<SocketAddr>>>>,
+    callers: OnceLock<Arc<Pool<Call>>>,
     /// Whether the gossip thread is about to send the latest writes, so that the threads of the
     /// requests need not.
     is_left_to_gossip: AtomicBool,
 }
 
 struct LinkState {
-    gossip: GossipLoop<SocketAddr>,
+    gossip: GossipLoop,
     host: TcpHost,
 }
 
@@ -56,7 +56,7 @@ impl Links {
     }
 
     /// Begins to gossip. The timers count from now, however long the snapshot took to read.
-    pub fn start(&self, callers: Arc<Pool<Call<SocketAddr>>>) {
+    pub fn start(&self, callers: Arc<Pool<Call>>) {
         let _ = self.callers.set(callers);
         *self.lock() = LinkState::new(&self.node);
     }
@@ -91,11 +91,7 @@ impl Links {
     }
 
     /// Records how a call has ended. Returns a call for the same thread to make next, if any is due.
-    pub fn end_call(
-        &self,
-        peer: SocketAddr,
-        outcome: Result<Outcome, Failure>,
-    ) -> Option<Call<SocketAddr>> {
+    pub fn end_call(&self, peer: SocketAddr, outcome: Result<Outcome, Failure>) -> Option<Call> {
         let has_failed = outcome.is_err();
         self.node.events.push_without_waking(Event::Ended(peer, outcome));
 
@@ -146,11 +142,7 @@ impl Links {
     }
 
     /// Tells the other threads what the loop has found, and starts the calls that it asks for.
-    fn carry_out_and_unlock(
-        &self,
-        mut state: MutexGuard<'_, LinkState>,
-        orders: Orders<SocketAddr>,
-    ) {
+    fn carry_out_and_unlock(&self, mut state: MutexGuard<'_, LinkState>, orders: Orders) {
         let node = &*self.node;
         node.publish_readiness(orders.ready);
         if orders.has_degraded_changed {
@@ -231,7 +223,7 @@ impl LinkState {
     }
 }
 
-impl GossipHost<SocketAddr> for TcpHost {
+impl GossipHost for TcpHost {
     fn uptime_ms(&self) -> u64 {
         self.node.uptime_ms()
     }
@@ -240,7 +232,7 @@ impl GossipHost<SocketAddr> for TcpHost {
         self.node.recovery().is_isolated(self.node.now())
     }
 
-    fn take_events(&mut self) -> Vec<Event<SocketAddr>> {
+    fn take_events(&mut self) -> Vec<Event> {
         self.node.events.take()
     }
 
@@ -249,7 +241,7 @@ impl GossipHost<SocketAddr> for TcpHost {
         action(&self.node.shared_store.lock())
     }
 
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, SocketAddr>) -> T) -> T {
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_>) -> T) -> T {
         self.node.with_state(action)
     }
 

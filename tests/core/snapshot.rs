@@ -4,6 +4,7 @@
 //! *withholds* the file's entries until its peers have told it which of them to drop. A *witness*
 //! is a peer that had seen the entries before the restart: a key that it lacks was deleted.
 
+use crate::simulator::addresses::to_address;
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, identity_at,
@@ -36,16 +37,16 @@ impl Restored {
         exchange_as((&mut self.store, identity), (peer, peer_identity), WALL_MS).initiator
     }
 
-    fn rejoin_and_record(&mut self, members: &mut Members<u32>, peer: &mut Store) -> Summary {
+    fn rejoin_and_record(&mut self, members: &mut Members, peer: &mut Store) -> Summary {
         let summary = self.rejoin(peer);
         self.record(members, &summary);
         summary
     }
 
     /// Records an exchange that this node opened. DNS lists the nodes 2 and 4.
-    fn record(&mut self, members: &mut Members<u32>, summary: &Summary) {
-        members.set_listed(&[2, 4], 0);
-        self.recovery.record_exchange(members, summary.peer, summary, 0);
+    fn record(&mut self, members: &mut Members, summary: &Summary) {
+        members.set_listed(&[to_address(2), to_address(4)], 0);
+        self.recovery.record_exchange(members, summary.peer.map(to_address), summary, 0);
     }
 }
 
@@ -365,12 +366,7 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
         let (_, mut witness) = node_and_witness(3);
         let identity = identity_at(&mut recovery, uptime_ms);
         let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
-        recovery.record_exchange(
-            &mut Members::<u32>::default(),
-            None,
-            &outcome.responder,
-            uptime_ms,
-        );
+        recovery.record_exchange(&mut Members::default(), None, &outcome.responder, uptime_ms);
 
         assert_eq!([restored.live(), witness.live()], [3, 2]);
     }
@@ -408,7 +404,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
     let (mut node, mut witness) = node_and_witness(3);
     let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
     let mut members = Members::default();
-    members.set_listed(&[4, 5], 0);
+    members.set_listed(&[to_address(4), to_address(5)], 0);
     let mut newcomer = store(4);
 
     for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
@@ -416,7 +412,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
         let starting = Identity { claim: Claim::Starting, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
-        recovery.record_exchange(&mut members, Some(4), &summary, uptime_ms);
+        recovery.record_exchange(&mut members, Some(to_address(4)), &summary, uptime_ms);
 
         assert_eq!(newcomer.live(), keys_sent);
     }

@@ -84,7 +84,7 @@ impl Pod {
     }
 
     /// Makes one look-up, and returns its provisional result, if any, and its final one.
-    fn reports(&mut self) -> Vec<Resolution<SocketAddr>> {
+    fn reports(&mut self) -> Vec<Resolution> {
         let mut reports = Vec::new();
         let _ = self.resolver.look_up(Some(self.own_ip), &mut |mut resolution| {
             if let Complete(found) | Truncated(found) = &mut resolution {
@@ -95,7 +95,7 @@ impl Pod {
         reports
     }
 
-    fn look_up(&mut self) -> Resolution<SocketAddr> {
+    fn look_up(&mut self) -> Resolution {
         self.reports().pop().expect("every look-up has a result")
     }
 

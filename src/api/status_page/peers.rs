@@ -5,7 +5,6 @@ use crate::api::encoding::Sink;
 use crate::api::pod_names::PodNames;
 use crate::api::units::readable_duration;
 use crate::core::gossip::{Member, Members};
-use std::net::SocketAddr;
 
 /// The most rows of the table. Peers that agree come last, so they are omitted first.
 const MAX_SHOWN_PEERS: usize = 12;
@@ -19,7 +18,7 @@ const COLUMN_TITLES: &str = "<tr><th>Address<th>Pod<th>State<th class=number>Las
 /// Stands in a cell whose content is not known.
 const UNKNOWN: &str = "–";
 
-type Peer = Member<SocketAddr>;
+type Peer = Member;
 
 #[derive(PartialEq, Eq)]
 enum State {
@@ -46,12 +45,7 @@ impl State {
     }
 }
 
-pub fn write_peers(
-    out: &mut String,
-    members: &Members<SocketAddr>,
-    names: &PodNames,
-    uptime_ms: u64,
-) {
+pub fn write_peers(out: &mut String, members: &Members, names: &PodNames, uptime_ms: u64) {
     out.push_str("<h2>Peers</h2>\n");
     let peers = members.all();
     if peers.is_empty() {
@@ -115,7 +109,7 @@ mod tests {
         SocketAddr::from(([127, 0, 0, 1], number))
     }
 
-    fn listed(count: u16) -> Members<SocketAddr> {
+    fn listed(count: u16) -> Members {
         let mut members = Members::default();
         members.set_listed(&(0..count).map(address).collect::<Vec<_>>(), 0);
         members
@@ -126,7 +120,7 @@ mod tests {
         Summary { peer: Some(peer.into()), completeness, clock_offset_ms, ..Summary::default() }
     }
 
-    fn section(members: &Members<SocketAddr>, uptime_ms: u64) -> String {
+    fn section(members: &Members, uptime_ms: u64) -> String {
         let mut out = String::new();
         write_peers(&mut out, members, &PodNames::default(), uptime_ms);
         out

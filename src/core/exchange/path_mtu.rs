@@ -5,6 +5,8 @@
 //! hangs and blocks every write behind it. Holding large records back would not help: many small
 //! records at once, or the map that a new node fetches, fill packets too.
 
+use std::net::SocketAddr;
+
 /// After this much silence an exchange with full-size packets counts as stalled.
 pub const STALL_MS: u64 = 1_000;
 
@@ -23,28 +25,23 @@ const BACKOFF_FACTOR: u64 = 4;
 /// The most peers that are remembered.
 const MAX_PATHS: usize = 1024;
 
-/// Remembers the peers whose exchanges have stalled. `P` is the address of a peer.
-pub struct PathMtu<P> {
+/// Remembers the peers whose exchanges have stalled.
+#[derive(Default)]
+pub struct PathMtu {
     /// The latest fallback of each such peer, the least recent first.
-    fallbacks: Vec<Fallback<P>>,
+    fallbacks: Vec<Fallback>,
 }
 
 /// A period in which a peer is sent only small packets.
-struct Fallback<P> {
-    peer: P,
+struct Fallback {
+    peer: SocketAddr,
     since_ms: u64,
     duration_ms: u64,
 }
 
-impl<P> Default for PathMtu<P> {
-    fn default() -> Self {
-        Self { fallbacks: Vec::new() }
-    }
-}
-
-impl<P: Copy + PartialEq> PathMtu<P> {
+impl PathMtu {
     /// Records a timeout on an established connection, and begins a fallback.
-    pub fn record_stall(&mut self, peer: P, now_ms: u64) {
+    pub fn record_stall(&mut self, peer: SocketAddr, now_ms: u64) {
         if self.is_limited(peer, now_ms) {
             // Small packets failed too, so the size of the packets is not the cause.
             return;
@@ -69,12 +66,12 @@ impl<P: Copy + PartialEq> PathMtu<P> {
     }
 
     /// Whether connections to `peer` use segments of [`SMALL_SEGMENT_BYTES`].
-    pub fn is_limited(&self, peer: P, now_ms: u64) -> bool {
+    pub fn is_limited(&self, peer: SocketAddr, now_ms: u64) -> bool {
         now_ms < self.limited_until_ms(peer)
     }
 
     /// When full-size packets are tried again; 0 if they have never stalled.
-    pub fn limited_until_ms(&self, peer: P) -> u64 {
+    pub fn limited_until_ms(&self, peer: SocketAddr) -> u64 {
         match self.fallbacks.iter().find(|fallback| fallback.peer == peer) {
             Some(fallback) => fallback.since_ms + fallback.duration_ms,
             None => 0,

@@ -13,6 +13,7 @@
 
 use super::member::BackOff;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 
 /// The most acquaintances. Beyond that, the oldest is evicted.
 const MAX_ADDRESSES: usize = 64;
@@ -22,15 +23,15 @@ const MAX_ADDRESSES: usize = 64;
 const MAX_PROCESSES: usize = 1024;
 
 /// All lists have the oldest first.
-pub(super) struct Acquaintances<P> {
-    unlisted: Vec<Acquaintance<P>>,
+pub(super) struct Acquaintances {
+    unlisted: Vec<Acquaintance>,
     /// The processes that this node has been in contact with.
     processes: VecDeque<Contact>,
     lifetime_ms: u64,
 }
 
-struct Acquaintance<P> {
-    address: P,
+struct Acquaintance {
+    address: SocketAddr,
     standing: Standing,
     /// A proxy keeps calling us, but never answers a call. The back-off keeps its address from
     /// becoming a member again with each of its calls.
@@ -65,7 +66,7 @@ pub(super) struct Contact {
 }
 
 // Unlisted pods.
-impl<P: Copy + Ord> Acquaintances<P> {
+impl Acquaintances {
     pub fn new(lifetime_ms: u64) -> Self {
         Self { unlisted: Vec::new(), processes: VecDeque::new(), lifetime_ms }
     }
@@ -75,12 +76,12 @@ impl<P: Copy + Ord> Acquaintances<P> {
     }
 
     /// Notes that a peer has named this address.
-    pub fn note_named(&mut self, address: P, now_ms: u64) {
+    pub fn note_named(&mut self, address: SocketAddr, now_ms: u64) {
         self.note(address, now_ms);
     }
 
     /// Notes that the pod at this address has called us, or has responded to us.
-    pub fn note_met(&mut self, address: P, now_ms: u64) {
+    pub fn note_met(&mut self, address: SocketAddr, now_ms: u64) {
         let acquaintance = self.note(address, now_ms);
         if acquaintance.standing == Standing::Silent {
             acquaintance.standing = Standing::Candidate;
@@ -89,24 +90,24 @@ impl<P: Copy + Ord> Acquaintances<P> {
 
     /// Makes a caller a peer even if its record has expired. This is for a draining node, since any
     /// caller may be its replacement. The node exits soon, so it cannot join two groups for good.
-    pub fn call_back(&mut self, address: P, now_ms: u64) {
+    pub fn call_back(&mut self, address: SocketAddr, now_ms: u64) {
         let acquaintance = self.note(address, now_ms);
         acquaintance.standing = Standing::Contacted;
         acquaintance.expires_ms = acquaintance.forgotten_ms;
     }
 
     /// Starts a fresh record, since any earlier one is about a former pod at this address.
-    pub fn note_new_pod(&mut self, address: P, now_ms: u64) {
+    pub fn note_new_pod(&mut self, address: SocketAddr, now_ms: u64) {
         self.forget(address);
         self.admit(address, now_ms);
     }
 
-    pub fn forget(&mut self, address: P) {
+    pub fn forget(&mut self, address: SocketAddr) {
         self.unlisted.retain(|acquaintance| acquaintance.address != address);
     }
 
     /// Makes an address a peer for the rest of its time, unless our calls to it have failed.
-    pub fn admit(&mut self, address: P, now_ms: u64) {
+    pub fn admit(&mut self, address: SocketAddr, now_ms: u64) {
         let acquaintance = self.note(address, now_ms);
         if acquaintance.standing == Standing::Candidate {
             acquaintance.standing = Standing::Joined;
@@ -114,11 +115,11 @@ impl<P: Copy + Ord> Acquaintances<P> {
     }
 
     /// Whether nothing but a join speaks for this address.
-    pub fn has_only_joined(&self, address: P) -> bool {
+    pub fn has_only_joined(&self, address: SocketAddr) -> bool {
         self.unlisted.iter().any(|pod| pod.address == address && pod.standing == Standing::Joined)
     }
 
-    pub fn mark_silent(&mut self, address: P, now_ms: u64) {
+    pub fn mark_silent(&mut self, address: SocketAddr, now_ms: u64) {
         if let Some(acquaintance) = self.find(address) {
             acquaintance.standing = Standing::Silent;
             acquaintance.back_off.escalate(now_ms);
@@ -138,30 +139,30 @@ impl<P: Copy + Ord> Acquaintances<P> {
     }
 
     /// The addresses that we have called and given up.
-    pub fn silent(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
+    pub fn silent(&self, now_ms: u64) -> impl Iterator<Item = SocketAddr> + '_ {
         self.unexpired(now_ms)
             .filter(|acquaintance| acquaintance.back_off.has_begun())
             .map(|acquaintance| acquaintance.address)
     }
 
     /// The addresses to treat as peers.
-    pub fn contacted(&self, now_ms: u64) -> impl Iterator<Item = P> + '_ {
+    pub fn contacted(&self, now_ms: u64) -> impl Iterator<Item = SocketAddr> + '_ {
         self.unexpired(now_ms)
             .filter(|pod| matches!(pod.standing, Standing::Joined | Standing::Contacted))
             .filter(move |acquaintance| now_ms >= acquaintance.back_off.until_ms())
             .map(|acquaintance| acquaintance.address)
     }
 
-    fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = &Acquaintance<P>> {
+    fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = &Acquaintance> {
         self.unlisted.iter().filter(move |acquaintance| now_ms < acquaintance.expires_ms)
     }
 
-    fn find(&mut self, address: P) -> Option<&mut Acquaintance<P>> {
+    fn find(&mut self, address: SocketAddr) -> Option<&mut Acquaintance> {
         self.unlisted.iter_mut().find(|acquaintance| acquaintance.address == address)
     }
 
     /// Finds or adds the address, and remembers it for another lifetime.
-    fn note(&mut self, address: P, now_ms: u64) -> &mut Acquaintance<P> {
+    fn note(&mut self, address: SocketAddr, now_ms: u64) -> &mut Acquaintance {
         self.drop_forgotten(now_ms);
         if self.find(address).is_none() {
             self.add(address, now_ms);
@@ -173,7 +174,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
         acquaintance
     }
 
-    fn add(&mut self, address: P, now_ms: u64) {
+    fn add(&mut self, address: SocketAddr, now_ms: u64) {
         if self.unlisted.len() == MAX_ADDRESSES {
             self.unlisted.remove(0);
         }
@@ -190,7 +191,7 @@ impl<P: Copy + Ord> Acquaintances<P> {
 }
 
 // Processes, by whose ids a newcomer is recognised.
-impl<P> Acquaintances<P> {
+impl Acquaintances {
     /// Returns the contact before this call, if there was any.
     pub fn note_caller(&mut self, node: u32, has_joined: bool) -> Option<Contact> {
         self.note_process(Contact { node, has_responded: false, has_joined })

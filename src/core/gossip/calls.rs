@@ -6,6 +6,7 @@
 //! the first place, and only a few of those calls are open at a time.
 
 use super::member::{Member, Priority};
+use std::net::SocketAddr;
 
 /// The most open exchanges, not counting slow ones.
 const MAX_ON_TIME: usize = 4;
@@ -37,15 +38,15 @@ const LAST_DURATION_FACTOR: u64 = 3;
 const MAX_TIMEOUT_MS: u64 = 2_000;
 
 /// All open exchanges, at most one for each peer.
-pub(super) struct OpenCalls<P> {
-    open: Vec<OpenCall<P>>,
+pub(super) struct OpenCalls {
+    open: Vec<OpenCall>,
     /// How long the last successful exchange took, with any peer.
     last_duration_ms: u64,
 }
 
 /// One open exchange.
-pub(super) struct OpenCall<P> {
-    peer: P,
+pub(super) struct OpenCall {
+    peer: SocketAddr,
     pub purpose: Purpose,
     /// The priority with which a call to this particular peer was wanted when the exchange began.
     pub wanted: Option<Priority>,
@@ -66,7 +67,7 @@ enum Prospect {
 }
 
 impl Prospect {
-    fn of<P>(member: &Member<P>) -> Self {
+    fn of(member: &Member) -> Self {
         // Until a named address has been called, all else that is known may be about a former pod.
         if member.is_named && member.asked.call == 0 {
             Self::Answers
@@ -88,12 +89,12 @@ pub(super) enum Purpose {
     Wanted(Priority),
 }
 
-impl<P: Copy + PartialEq> OpenCalls<P> {
+impl OpenCalls {
     pub fn new() -> Self {
         Self { open: Vec::new(), last_duration_ms: 0 }
     }
 
-    pub fn begin(&mut self, member: &Member<P>, purpose: Purpose, now_ms: u64) {
+    pub fn begin(&mut self, member: &Member, purpose: Purpose, now_ms: u64) {
         self.open.push(OpenCall {
             peer: member.address,
             purpose,
@@ -105,7 +106,7 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
         });
     }
 
-    pub fn end(&mut self, peer: P) -> Option<OpenCall<P>> {
+    pub fn end(&mut self, peer: SocketAddr) -> Option<OpenCall> {
         let index = self.open.iter().position(|call| call.peer == peer)?;
         Some(self.open.swap_remove(index))
     }
@@ -117,7 +118,7 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
 
     /// How long this member may take to answer before it counts as slow. For a member that has
     /// never responded, the last successful exchange with any peer is the estimate.
-    pub fn timeout_ms(&self, member: &Member<P>) -> u64 {
+    pub fn timeout_ms(&self, member: &Member) -> u64 {
         let usual_ms = member.last_call_ms().unwrap_or(self.last_duration_ms);
         (LAST_DURATION_FACTOR * usual_ms).clamp(MIN_TIMEOUT_MS, MAX_TIMEOUT_MS)
     }
@@ -128,7 +129,7 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     }
 
     /// Whether an exchange with this member may begin.
-    pub fn has_room_for(&self, member: &Member<P>, purpose: Purpose) -> bool {
+    pub fn has_room_for(&self, member: &Member, purpose: Purpose) -> bool {
         if self.open.iter().any(|call| call.peer == member.address) {
             return false;
         }
@@ -170,12 +171,12 @@ impl<P: Copy + PartialEq> OpenCalls<P> {
     }
 
     /// The exchanges that are not slow.
-    pub fn on_time(&self) -> impl Iterator<Item = &OpenCall<P>> {
+    pub fn on_time(&self) -> impl Iterator<Item = &OpenCall> {
         self.open.iter().filter(|call| !call.is_slow)
     }
 
     /// Marks one exchange that has just become slow, and returns its peer.
-    pub fn mark_next_slow(&mut self, now_ms: u64) -> Option<P> {
+    pub fn mark_next_slow(&mut self, now_ms: u64) -> Option<SocketAddr> {
         let call = self.open.iter_mut().find(|call| !call.is_slow && now_ms >= call.slow_at_ms)?;
         call.is_slow = true;
         Some(call.peer)

@@ -30,7 +30,7 @@ pub enum ClockFault {
 impl ClockFault {
     /// The fault to mend first, if there is any. A wrong clock comes before the versions that it
     /// has caused.
-    pub fn find<P: Copy + Ord>(members: &Members<P>, store: &Store, wall_ms: u64) -> Option<Self> {
+    pub fn find(members: &Members, store: &Store, wall_ms: u64) -> Option<Self> {
         let offset_ms = members.listed_clock_offset_ms();
         if offset_ms >= CLOCK_WARNING_MS {
             return Some(Self::ListedPeer { offset_ms });

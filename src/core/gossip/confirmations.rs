@@ -10,13 +10,14 @@
 
 use super::member::{Member, Question};
 use super::members::Members;
+use std::net::SocketAddr;
 
 /// How many other nodes must hold everything before a draining node exits, if that many exist.
 const DRAIN_CONFIRMATIONS: usize = 2;
 
 /// The members that hold one revision of our store.
-pub struct Holders<'a, P> {
-    members: &'a Members<P>,
+pub struct Holders<'a> {
+    members: &'a Members,
     revision: u64,
     /// A holder has given us all its entries in this call or a later one; 0 demands nothing.
     first_call: u64,
@@ -47,17 +48,17 @@ impl Replication {
         Self { wanted, question: Question { call: 0, revision } }
     }
 
-    pub fn holders<P>(self, members: &Members<P>) -> Holders<'_, P> {
+    pub fn holders(self, members: &Members) -> Holders<'_> {
         Holders { members, revision: self.question.revision, first_call: self.question.call }
     }
 
-    pub fn is_complete<P: Copy + Ord>(self, members: &Members<P>, now_ms: u64) -> bool {
+    pub fn is_complete(self, members: &Members, now_ms: u64) -> bool {
         self.holders(members).suffice(self.wanted, now_ms)
     }
 }
 
-impl<'a, P: Copy + Ord> Holders<'a, P> {
-    pub fn of(members: &'a Members<P>, revision: u64) -> Self {
+impl<'a> Holders<'a> {
+    pub fn of(members: &'a Members, revision: u64) -> Self {
         Self { members, revision, first_call: 0 }
     }
 
@@ -80,7 +81,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
 
         // A pod that reaches nobody cannot tell whether the others are dead or it is cut off,
         // unless they have said that they were leaving.
-        let is_reached = |member: &Member<P>| {
+        let is_reached = |member: &Member| {
             let is_starting =
                 member.staying_process().is_some() && !self.counts_as_ready(member, now_ms);
             self.include(member) || is_starting
@@ -106,7 +107,11 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
     }
 
     /// The members that a write with `replicas=all` or `replicas=ready` still waits for.
-    pub fn lacking(&self, wanted: ReplicaCount, now_ms: u64) -> impl Iterator<Item = P> + '_ {
+    pub fn lacking(
+        &self,
+        wanted: ReplicaCount,
+        now_ms: u64,
+    ) -> impl Iterator<Item = SocketAddr> + '_ {
         let members = self.members.all().iter();
         members
             .filter(|member| !self.include(member) || self.members.needs_probe(member))
@@ -120,7 +125,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
     /// Whether enough nodes hold the revision for us to exit: two, or else all that stay and have
     /// room. At least one holder is needed, even if all members are draining too.
     pub fn have_taken_over(&self) -> bool {
-        let needs_no_more = |member: &Member<P>| {
+        let needs_no_more = |member: &Member| {
             let has_vanished = !member.is_listed && member.is_suspect();
             member.is_draining()
                 || has_vanished
@@ -141,7 +146,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
         self.revision.saturating_sub(confirmed.unwrap_or(0))
     }
 
-    fn include(&self, member: &Member<P>) -> bool {
+    fn include(&self, member: &Member) -> bool {
         let Some(process) = member.staying_process() else { return false };
         let is_fetched = process.fetched_call >= self.first_call;
         let has_confirmed = process.confirmed_revision >= self.revision;
@@ -149,7 +154,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
     }
 
     /// Whether the member holds the revision, or can be expected to confirm it.
-    fn can_hold(&self, member: &Member<P>) -> bool {
+    fn can_hold(&self, member: &Member) -> bool {
         // Revision 0 has no entries, and so needs no room.
         let lacks_room = self.revision > 0 && self.has_taken_what_fits(member);
         let may_confirm = !member.is_unavailable() && !lacks_room;
@@ -157,12 +162,12 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
     }
 
     /// Whether the member is full, and has taken all of the revision that it has room for.
-    fn has_taken_what_fits(&self, member: &Member<P>) -> bool {
+    fn has_taken_what_fits(&self, member: &Member) -> bool {
         member.staying_process().is_some_and(|process| process.filled_revision >= self.revision)
     }
 
     /// Whether `replicas=ready` waits for the member: it answers, or else may be serving.
-    fn counts_as_ready(&self, member: &Member<P>, now_ms: u64) -> bool {
+    fn counts_as_ready(&self, member: &Member, now_ms: u64) -> bool {
         let members = self.members;
         if !member.is_suspect() {
             let is_in_group = member.is_listed || self.may_have_joined(member);
@@ -181,14 +186,14 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
 
     /// Whether an unlisted member may be serving. A pod that is still fetching the map is not, and
     /// gets the write in its join. Until our own join is over, a pod may have joined without us.
-    fn may_have_joined(&self, member: &Member<P>) -> bool {
+    fn may_have_joined(&self, member: &Member) -> bool {
         let is_unknown = member.process.is_none() && !self.members.has_joined();
         member.has_caught_up || is_unknown || self.members.discovery.lists_as_ready(member.address)
     }
 
     /// Whether the member has no room for the map, and serves nobody. Both the pod, after the
     /// request, and Kubernetes must say so: a pod may stop waiting for room at any time.
-    fn is_stalled(&self, member: &Member<P>, now_ms: u64) -> bool {
+    fn is_stalled(&self, member: &Member, now_ms: u64) -> bool {
         let stalled_at = member.staying_process().and_then(|process| process.stalled_at);
         let is_after_request =
             |call: Question| call.revision >= self.revision && call.call >= self.first_call;
@@ -210,7 +215,7 @@ impl<'a, P: Copy + Ord> Holders<'a, P> {
 
     /// How many different processes the matching members are. A member that has never responded
     /// counts as a process of its own.
-    fn count_nodes(&self, matches: &dyn Fn(&Member<P>) -> bool) -> usize {
+    fn count_nodes(&self, matches: &dyn Fn(&Member) -> bool) -> usize {
         let mut nodes: Vec<u64> = Vec::new();
         let mut unknown = 0;
         for member in self.members.all().iter().filter(|member| matches(member)) {

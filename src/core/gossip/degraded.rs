@@ -93,7 +93,7 @@ impl Degraded {
     /// The state of a node that is not ready yet, if it cannot reach a serving pod, or if a pod has
     /// left before the node reached it. Peers must hear of this: a newer node may never see that
     /// pod, and would conclude that there is no map.
-    pub fn while_waiting<P: Copy + Ord>(members: &Members<P>, now_ms: u64) -> Option<Self> {
+    pub fn while_waiting(members: &Members, now_ms: u64) -> Option<Self> {
         let is_map_out_of_reach = members.has_missed_pod() || misses_serving_pod(members);
 
         let grounds = Grounds::Found(Cause::UnreachedPod);
@@ -109,7 +109,7 @@ impl Degraded {
 
     /// The state inherited from the peer that was degraded first, among the peers that are still
     /// degraded and whose stores the node has fetched.
-    pub fn of_peers<P: Copy + Ord>(members: &Members<P>, now_ms: u64) -> Option<Self> {
+    pub fn of_peers(members: &Members, now_ms: u64) -> Option<Self> {
         let states = fetched_processes(members).filter_map(|process| match process.claim {
             Claim::Degraded { left_ms } => Some(Self::inherit(left_ms, process.responded_ms)),
             Claim::Starting | Claim::Unread | Claim::Whole => None,
@@ -147,9 +147,9 @@ impl Degraded {
 
     /// Updates the state from what a ready node knows now. Returns how the state has ended, if it
     /// has.
-    pub fn follow<P: Copy + Ord>(
+    pub fn follow(
         &mut self,
-        members: &Members<P>,
+        members: &Members,
         has_restored_map: bool,
         now_ms: u64,
     ) -> Option<End> {
@@ -199,7 +199,7 @@ impl Degraded {
 }
 
 /// Why a node that has fetched the map from nobody may lack keys, if it may.
-fn find_cause<P: Copy + Ord>(members: &Members<P>) -> Option<Cause> {
+fn find_cause(members: &Members) -> Option<Cause> {
     let is_any_unreached = members.listed().any(|member| !member.is_compared());
     let is_any_serving = members.unreached_serving().next().is_some();
 
@@ -219,16 +219,16 @@ fn find_cause<P: Copy + Ord>(members: &Members<P>) -> Option<Cause> {
 }
 
 /// Whether the second Service lists a pod that does not answer, and whose keys the node lacks.
-pub(super) fn misses_serving_pod<P: Copy + Ord>(members: &Members<P>) -> bool {
+pub(super) fn misses_serving_pod(members: &Members) -> bool {
     let is_missed = |address| members.get(address).is_some_and(Member::is_missed);
     members.discovery.ready_addresses().any(is_missed)
 }
 
-fn has_unread_files<P: Copy + Ord>(members: &Members<P>) -> bool {
+fn has_unread_files(members: &Members) -> bool {
     fetched_processes(members).any(|process| process.claim == Claim::Unread)
 }
 
 /// The processes whose stores this node has fetched, even if they are unavailable by now.
-fn fetched_processes<P: Copy + Ord>(members: &Members<P>) -> impl Iterator<Item = &Process> {
+fn fetched_processes(members: &Members) -> impl Iterator<Item = &Process> {
     members.all().iter().filter_map(Member::fetched_process)
 }

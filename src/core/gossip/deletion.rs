@@ -29,7 +29,7 @@ pub struct Deletion {
 }
 
 impl Deletion {
-    pub fn new<P: Copy + Ord>(keys: &[String], wanted: ReplicaCount, members: &Members<P>) -> Self {
+    pub fn new(keys: &[String], wanted: ReplicaCount, members: &Members) -> Self {
         Self {
             wanted,
             is_missing: vec![true; keys.len()],
@@ -42,11 +42,11 @@ impl Deletion {
 
     /// Deletes those of the request's `keys` that have arrived, or none of them. Returns whether
     /// the request has succeeded. If not, call this again once [`Self::replication`] is complete.
-    pub fn advance<P: Copy + Ord>(
+    pub fn advance(
         &mut self,
         keys: &[String],
         store: &mut Store,
-        members: &Members<P>,
+        members: &Members,
         wall: WallTime,
         uptime_ms: u64,
         observer: Observer<'_>,

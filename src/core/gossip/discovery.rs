@@ -11,6 +11,8 @@
 //! Look-ups are rare while nothing changes. Any hint that the list of pods is out of date *hurries*
 //! them: the next look-up is brought forward, and for a while the pauses stay short.
 
+use std::net::SocketAddr;
+
 /// The usual time between look-ups, unless rounds are further apart.
 pub const LOOK_UP_EVERY_MS: u64 = 10_000;
 
@@ -35,10 +37,10 @@ const CACHE_MARGIN_MS: u64 = 5_000;
 const MAX_CARRIED_OVER: usize = 16_384;
 
 /// The state of all names.
-pub struct Discovery<P> {
-    names: Vec<ServiceName<P>>,
+pub struct Discovery {
+    names: Vec<ServiceName>,
     /// Their indices follow those of `names`.
-    ready_names: Vec<ServiceName<P>>,
+    ready_names: Vec<ServiceName>,
     environment: Environment,
     /// `SYNC_INTERVAL`.
     interval_ms: u64,
@@ -47,7 +49,7 @@ pub struct Discovery<P> {
     /// `DNS_CACHE_TIME`, if it is set.
     declared_cache_ms: Option<u64>,
     /// The addresses at which others reach this node, in the order in which they became known.
-    own: Vec<OwnAddress<P>>,
+    own: Vec<OwnAddress>,
     /// When the answers last stopped listing this node; 0 if they never have listed it.
     unlisted_since_ms: u64,
     /// Until then the pauses between look-ups stay short.
@@ -74,13 +76,13 @@ pub enum NameKind {
 
 /// The result of looking up one name. Addresses include our own, in any order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Resolution<P> {
+pub enum Resolution {
     /// All addresses of the name.
-    Complete(Vec<P>),
+    Complete(Vec<SocketAddr>),
     /// All addresses of a name that cannot list this pod, since their IP family or port differs.
-    Foreign(Vec<P>),
+    Foreign(Vec<SocketAddr>),
     /// As many addresses as fit into the answer.
-    Truncated(Vec<P>),
+    Truncated(Vec<SocketAddr>),
     /// NXDOMAIN or no data: what a headless Service answers until it has a pod.
     NotYet,
     /// One nameserver denies the name, while another that may know it fails. A starting pod waits
@@ -90,13 +92,13 @@ pub enum Resolution<P> {
     Unknown,
 }
 
-struct OwnAddress<P> {
-    address: P,
+struct OwnAddress {
+    address: SocketAddr,
     is_listed: bool,
 }
 
 // Looking up.
-impl<P: Copy + Ord> Discovery<P> {
+impl Discovery {
     pub fn new(names: &[NameKind], interval_ms: u64, environment: Environment) -> Self {
         Self {
             names: names.iter().map(|&kind| ServiceName::new(kind)).collect(),
@@ -126,8 +128,8 @@ impl<P: Copy + Ord> Discovery<P> {
     pub(super) fn record(
         &mut self,
         index: usize,
-        resolution: Resolution<P>,
-        is_dead: impl Fn(&P) -> bool,
+        resolution: Resolution,
+        is_dead: impl Fn(&SocketAddr) -> bool,
         now_ms: u64,
     ) -> bool {
         if let Some(index) = index.checked_sub(self.names.len()) {
@@ -148,8 +150,8 @@ impl<P: Copy + Ord> Discovery<P> {
     fn record_answer(
         &mut self,
         index: usize,
-        answer: Answer<P>,
-        is_dead: impl Fn(&P) -> bool,
+        answer: Answer,
+        is_dead: impl Fn(&SocketAddr) -> bool,
         now_ms: u64,
     ) -> bool {
         let coverage = answer.coverage;
@@ -158,7 +160,7 @@ impl<P: Copy + Ord> Discovery<P> {
         // An incomplete answer removes only dead addresses. If all answers are empty it removes
         // none: DNS that lists nobody, not even us, is more likely broken than right.
         let is_credible = self.any_answer_is(Coverage::Complete) || self.is_truncated();
-        let may_drop = |address: &P| is_credible && is_dead(address);
+        let may_drop = |address: &SocketAddr| is_credible && is_dead(address);
         let have_addresses_changed = self.names[index].update_addresses(answer, may_drop);
 
         if have_addresses_changed && coverage == Coverage::Truncated {
@@ -169,11 +171,11 @@ impl<P: Copy + Ord> Discovery<P> {
     }
 
     /// The time until the next look-up of a name that has just been looked up.
-    fn pause_ms(&self, name: &ServiceName<P>, now_ms: u64) -> u64 {
+    fn pause_ms(&self, name: &ServiceName, now_ms: u64) -> u64 {
         let awaits_own_record = self.omits_us() && now_ms < self.unlisted_since_ms + self.lag_ms();
         // After a hurry, a DNS cache may still hide the change that caused the hurry.
         let is_hurry_long_over = now_ms >= self.hurry_until_ms + self.lag_ms();
-        let is_complete = |name: &ServiceName<P>| name.coverage == Some(Coverage::Complete);
+        let is_complete = |name: &ServiceName| name.coverage == Some(Coverage::Complete);
         let is_settled = self.lists_us()
             && is_complete(name)
             && self.names.iter().all(is_complete)
@@ -218,7 +220,7 @@ impl<P: Copy + Ord> Discovery<P> {
         }
     }
 
-    fn name(&self, index: usize) -> &ServiceName<P> {
+    fn name(&self, index: usize) -> &ServiceName {
         self.names.get(index).unwrap_or_else(|| &self.ready_names[index - self.names.len()])
     }
 
@@ -234,10 +236,10 @@ impl<P: Copy + Ord> Discovery<P> {
 }
 
 // What the answers say, and how far they can be believed.
-impl<P: Copy + Ord> Discovery<P> {
+impl Discovery {
     /// The addresses of all pods, sorted.
-    pub(super) fn addresses(&self) -> Vec<P> {
-        let mut addresses: Vec<P> =
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        let mut addresses: Vec<SocketAddr> =
             self.names.iter().flat_map(|name| &name.addresses).copied().collect();
         addresses.sort_unstable();
         addresses
@@ -309,7 +311,7 @@ impl<P: Copy + Ord> Discovery<P> {
 }
 
 // This node's own addresses.
-impl<P: Copy + Ord> Discovery<P> {
+impl Discovery {
     pub fn lists_us(&self) -> bool {
         self.own.iter().any(|own| own.is_listed)
     }
@@ -326,18 +328,18 @@ impl<P: Copy + Ord> Discovery<P> {
         self.unlisted_since_ms
     }
 
-    pub(super) fn is_own(&self, address: P) -> bool {
+    pub(super) fn is_own(&self, address: SocketAddr) -> bool {
         self.own.iter().any(|own| own.address == address)
     }
 
     /// The address by which others place us in their trees and rings: the lowest that DNS lists.
-    pub(super) fn own_place(&self) -> Option<P> {
+    pub(super) fn own_place(&self) -> Option<SocketAddr> {
         let listed = self.own.iter().filter(|own| own.is_listed);
         let lowest = listed.min_by_key(|own| own.address);
         lowest.or(self.own.first()).map(|own| own.address)
     }
 
-    pub(super) fn add_own(&mut self, address: P, is_listed: bool) {
+    pub(super) fn add_own(&mut self, address: SocketAddr, is_listed: bool) {
         if !self.is_own(address) {
             self.own.push(OwnAddress { address, is_listed });
         }
@@ -345,7 +347,7 @@ impl<P: Copy + Ord> Discovery<P> {
 
     /// Notes which of our addresses are among the `listed` ones, which must be sorted. A further
     /// address that DNS drops is forgotten, since it may come back as another pod's.
-    pub(super) fn find_own_among(&mut self, listed: &[P], now_ms: u64) {
+    pub(super) fn find_own_among(&mut self, listed: &[SocketAddr], now_ms: u64) {
         let did_list_us = self.lists_us();
         let first = self.own.first().map(|own| own.address);
         self.own.retain_mut(|own| {
@@ -361,17 +363,17 @@ impl<P: Copy + Ord> Discovery<P> {
 }
 
 // The ready names.
-impl<P: Copy + Ord> Discovery<P> {
+impl Discovery {
     pub(super) fn has_ready_names(&self) -> bool {
         !self.ready_names.is_empty()
     }
 
     /// The addresses in the latest answers, our own included.
-    pub(super) fn ready_addresses(&self) -> impl Iterator<Item = P> + '_ {
+    pub(super) fn ready_addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.ready_names.iter().flat_map(|name| &name.addresses).copied()
     }
 
-    pub(super) fn lists_as_ready(&self, address: P) -> bool {
+    pub(super) fn lists_as_ready(&self, address: SocketAddr) -> bool {
         self.ready_names.iter().any(|name| name.addresses.binary_search(&address).is_ok())
     }
 
@@ -394,7 +396,7 @@ impl<P: Copy + Ord> Discovery<P> {
 
     /// Whether there are ready names, and each has just been answered in full.
     pub(super) fn is_ready_list_current(&self, now_ms: u64) -> bool {
-        let is_current = |name: &ServiceName<P>| {
+        let is_current = |name: &ServiceName| {
             let is_recent = now_ms <= name.looked_up_ms + FRESH_FOR_MS + OVERDUE_MS;
             let is_whole = !name.is_silent() && name.coverage != Some(Coverage::Truncated);
             is_whole && (is_recent || name.kind == NameKind::Literal)
@@ -413,7 +415,7 @@ pub fn dns_lag_ms(declared_cache_ms: Option<u64>) -> u64 {
 ///
 /// The time ends at the latest look-up, since a cached empty answer says nothing about the time
 /// after it.
-fn empty_for_ms<P>(names: &[ServiceName<P>], since_ms: u64) -> Option<u64> {
+fn empty_for_ms(names: &[ServiceName], since_ms: u64) -> Option<u64> {
     let durations = names.iter().map(|name| {
         let empty_since_ms = name.empty_since_ms?.max(since_ms);
         Some(name.looked_up_ms.saturating_sub(empty_since_ms))
@@ -424,10 +426,10 @@ fn empty_for_ms<P>(names: &[ServiceName<P>], since_ms: u64) -> Option<u64> {
 }
 
 /// What is known about one name.
-struct ServiceName<P> {
+struct ServiceName {
     kind: NameKind,
     /// Sorted.
-    addresses: Vec<P>,
+    addresses: Vec<SocketAddr>,
     /// `None` until the first answer.
     coverage: Option<Coverage>,
     /// Whether the last answer would have held our address, if DNS knew of us.
@@ -451,15 +453,15 @@ enum Coverage {
 }
 
 /// A look-up that has had a result.
-struct Answer<P> {
+struct Answer {
     coverage: Coverage,
-    addresses: Vec<P>,
+    addresses: Vec<SocketAddr>,
     /// Whether this pod's address belongs among `addresses`.
     can_list_us: bool,
 }
 
-impl<P> Resolution<P> {
-    fn into_answer(self) -> Option<Answer<P>> {
+impl Resolution {
+    fn into_answer(self) -> Option<Answer> {
         let can_list_us = matches!(self, Self::Complete(_) | Self::NotYet);
         let (coverage, addresses) = match self {
             Self::Complete(addresses) | Self::Foreign(addresses) => (Coverage::Complete, addresses),
@@ -471,7 +473,7 @@ impl<P> Resolution<P> {
     }
 }
 
-impl<P: Copy + Ord> ServiceName<P> {
+impl ServiceName {
     fn new(kind: NameKind) -> Self {
         Self {
             kind,
@@ -486,7 +488,7 @@ impl<P: Copy + Ord> ServiceName<P> {
     }
 
     /// Notes that a look-up has ended, and returns its answer if it has had one.
-    fn note_look_up(&mut self, resolution: Resolution<P>, now_ms: u64) -> Option<Answer<P>> {
+    fn note_look_up(&mut self, resolution: Resolution, now_ms: u64) -> Option<Answer> {
         // The denial may be a cached one, which hides the pods.
         self.should_list_us |= self.coverage.is_none() && resolution == Resolution::Unconfirmed;
 
@@ -522,7 +524,7 @@ impl<P: Copy + Ord> ServiceName<P> {
     /// Replaces all earlier answers with this one, even if it is empty: an empty answer says that
     /// no pod is ready. Returns whether anything has changed that a starting node may be waiting
     /// for.
-    fn replace_answer(&mut self, resolution: Resolution<P>, now_ms: u64) -> bool {
+    fn replace_answer(&mut self, resolution: Resolution, now_ms: u64) -> bool {
         let was_failing = self.failing_since_ms.is_some();
         let Some(answer) = self.note_look_up(resolution, now_ms) else { return !was_failing };
 
@@ -532,7 +534,7 @@ impl<P: Copy + Ord> ServiceName<P> {
 
     /// Takes the addresses of an answer, and returns whether they have changed. If the answer is
     /// not complete, the earlier addresses stay too, except those for which `may_drop` holds.
-    fn update_addresses(&mut self, answer: Answer<P>, may_drop: impl Fn(&P) -> bool) -> bool {
+    fn update_addresses(&mut self, answer: Answer, may_drop: impl Fn(&SocketAddr) -> bool) -> bool {
         let Answer { coverage, mut addresses, can_list_us } = answer;
         if coverage != Coverage::Complete {
             let kept = self.addresses.iter().filter(|address| !may_drop(address));

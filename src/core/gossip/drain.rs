@@ -54,9 +54,9 @@ pub enum Exit {
 }
 
 impl Drain {
-    pub fn begin<P: Copy + Ord>(
+    pub fn begin(
         store: &mut Store,
-        members: &mut Members<P>,
+        members: &mut Members,
         lifecycle: &mut Lifecycle,
         uptime_ms: u64,
         timeout_ms: u64,
@@ -87,12 +87,7 @@ impl Drain {
     ///
     /// A client that keeps writing must not keep the drain from ending. So the store also closes
     /// once peers hold what it had when the drain began, or halfway through the timeout.
-    pub fn poll<P: Copy + Ord>(
-        &self,
-        store: &mut Store,
-        members: &Members<P>,
-        uptime_ms: u64,
-    ) -> DrainPhase {
+    pub fn poll(&self, store: &mut Store, members: &Members, uptime_ms: u64) -> DrainPhase {
         let peers_hold_initial_writes =
             Holders::of(members, self.initial_revision).have_taken_over();
         if peers_hold_initial_writes {
@@ -115,12 +110,7 @@ impl Drain {
         }
     }
 
-    fn reason_to_exit<P: Copy + Ord>(
-        &self,
-        store: &Store,
-        members: &Members<P>,
-        uptime_ms: u64,
-    ) -> Option<Exit> {
+    fn reason_to_exit(&self, store: &Store, members: &Members, uptime_ms: u64) -> Option<Exit> {
         let revision = store.hand_over_revision();
         let elapsed_ms = self.elapsed_ms(uptime_ms);
 
@@ -153,13 +143,13 @@ impl Drain {
 
 /// Whether this node has keys that no remaining peer has confirmed. Only a pod of the group counts,
 /// since nothing replaces a guest or a process outside Kubernetes.
-fn is_pod_with_last_copy<P: Copy + Ord>(store: &Store, members: &Members<P>) -> bool {
+fn is_pod_with_last_copy(store: &Store, members: &Members) -> bool {
     let unconfirmed = Holders::of(members, store.hand_over_revision()).unconfirmed();
     members.discovery.is_pod() && store.live() > 0 && unconfirmed > 0
 }
 
 /// Whether every member that answers promptly has been told that this node is draining.
-fn know_of_our_drain<P: Copy + Ord>(members: &Members<P>) -> bool {
+fn know_of_our_drain(members: &Members) -> bool {
     members.all().iter().all(|member| {
         let knows = member.process.as_ref().is_some_and(|process| process.knows_of_our_drain);
         knows || member.is_draining() || member.is_suspect() || member.is_slow
@@ -170,6 +160,7 @@ fn know_of_our_drain<P: Copy + Ord>(members: &Members<P>) -> bool {
 mod tests {
     use super::DrainPhase::{HandingOver, Over};
     use super::*;
+    use crate::at_port;
     use crate::core::exchange::{Completeness, Summary};
     use crate::core::gossip::ReadyTimeout;
     use crate::core::store::Limits;
@@ -178,7 +169,7 @@ mod tests {
     struct Draining {
         drain: Drain,
         store: Store,
-        members: Members<u16>,
+        members: Members,
     }
 
     impl Draining {
@@ -190,7 +181,7 @@ mod tests {
             }
 
             let mut members = Members::default();
-            members.set_listed(peers, 0);
+            members.set_listed(&Vec::from_iter(peers.iter().copied().map(at_port)), 0);
 
             let mut life = Lifecycle::new(ReadyTimeout::Extensible(10_000));
             let drain = Drain::begin(&mut store, &mut members, &mut life, 7_000, 5_000);
@@ -212,7 +203,7 @@ mod tests {
                 revision: 1,
                 ..Summary::default()
             };
-            self.members.record_exchange(Some(1), &summary, 0);
+            self.members.record_exchange(Some(at_port(1)), &summary, 0);
         }
     }
 

@@ -3,9 +3,10 @@
 use super::member::Failure;
 use crate::core::exchange::Summary;
 use crate::core::wire::Subtree;
+use std::net::SocketAddr;
 
 #[derive(Debug)]
-pub enum Event<P> {
+pub enum Event {
     /// The map has changed, by a write or by news. Further changes need no event until
     /// [`Orders::needs_news_event`](super::Orders::needs_news_event) says so.
     News,
@@ -19,14 +20,14 @@ pub enum Event<P> {
     /// A peer of an older release has delegated a part of its relay tree to us.
     Relay(Subtree),
     /// The exchange that we opened with this address has ended, or failed for this reason.
-    Ended(P, Result<Outcome, Failure>),
+    Ended(SocketAddr, Result<Outcome, Failure>),
     /// Our wall clock or a peer's has jumped.
     ClockWasSet,
     /// We have refused a call from this address. The caller may be a new pod with another key.
-    Refused(P),
+    Refused(SocketAddr),
 }
 
-impl<P> Event<P> {
+impl Event {
     /// What a successful exchange means for the scheduler, whoever opened it.
     pub fn of_exchange(summary: &Summary) -> impl Iterator<Item = Self> {
         let news = if summary.taken == 0 {

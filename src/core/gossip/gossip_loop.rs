@@ -13,8 +13,9 @@ use super::members::{Members, TableChange};
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
 use super::state::GossipState;
 use crate::core::exchange::ExchangeKind;
-use crate::core::news::{Address, Batch, Outbox};
+use crate::core::news::{Batch, Outbox};
 use crate::core::store::Store;
+use std::net::SocketAddr;
 
 /// The longest sleep: reports on peers and the purge of tombstones have no timers of their own.
 const MAX_SLEEP_MS: u64 = 10_000;
@@ -34,9 +35,9 @@ const FLOOD_BEGINS_ABOVE: u64 = 12;
 /// the sending would swing in and out of the flood.
 const FLOOD_ENDS_AT: u64 = FLOOD_BEGINS_ABOVE / 2;
 
-pub struct GossipLoop<P> {
-    scheduler: Scheduler<P>,
-    outbox: Outbox<P>,
+pub struct GossipLoop {
+    scheduler: Scheduler,
+    outbox: Outbox,
     batching: Batching,
     /// The batch being sent. It is reused, since allocating costs more than sending.
     batch: Batch,
@@ -47,29 +48,29 @@ pub struct GossipLoop<P> {
 }
 
 /// What the loop needs from the node that it runs in. No method may wait for a peer.
-pub trait GossipHost<P> {
+pub trait GossipHost {
     fn uptime_ms(&self) -> u64;
 
     /// Whether the node has been out of touch for so long that it may have missed deletions.
     fn is_isolated(&self) -> bool;
 
-    fn take_events(&mut self) -> Vec<Event<P>>;
+    fn take_events(&mut self) -> Vec<Event>;
 
     /// Runs `action` while the store is locked.
     fn with_store<T>(&mut self, action: impl FnOnce(&Store) -> T) -> T;
 
     /// Runs `action` while all parts of the state are locked.
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, P>) -> T) -> T;
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_>) -> T) -> T;
 
     /// What the writes that wait for replicas need of the members, if any write waits.
     fn awaited(&self) -> Option<Question>;
 
-    fn has_link(&mut self, peer: P) -> bool;
+    fn has_link(&mut self, peer: SocketAddr) -> bool;
 
     /// Reads what has arrived on the link.
-    fn poll_link(&mut self, peer: P) -> Result<LinkStatus, LinkClosed>;
+    fn poll_link(&mut self, peer: SocketAddr) -> Result<LinkStatus, LinkClosed>;
 
-    fn transmit(&mut self, peer: P, batch: &Batch) -> Result<(), LinkClosed>;
+    fn transmit(&mut self, peer: SocketAddr, batch: &Batch) -> Result<(), LinkClosed>;
 }
 
 pub struct LinkStatus {
@@ -84,8 +85,8 @@ pub struct LinkClosed;
 
 /// What is left for the host to do after it has run the loop.
 #[must_use]
-pub struct Orders<P> {
-    pub calls: Vec<Call<P>>,
+pub struct Orders {
+    pub calls: Vec<Call>,
     /// Set if the node has just become ready.
     pub ready: Option<Ready>,
     /// Whether the node has begun or ceased to report that it is degraded, and so may lack keys.
@@ -102,14 +103,14 @@ pub struct Orders<P> {
 
 /// An exchange to open. It must end with an [`Event::Ended`].
 #[derive(Clone, Copy)]
-pub struct Call<P> {
-    pub peer: P,
+pub struct Call {
+    pub peer: SocketAddr,
     pub kind: ExchangeKind,
 }
 
 // Sending news.
-impl<P: Address> GossipLoop<P> {
-    pub fn new(scheduler: Scheduler<P>, outbox: Outbox<P>, members: &mut Members<P>) -> Self {
+impl GossipLoop {
+    pub fn new(scheduler: Scheduler, outbox: Outbox, members: &mut Members) -> Self {
         // After a panic, a new loop finds a table that is filled already.
         members.note_change(TableChange::Addresses);
         Self {
@@ -123,14 +124,14 @@ impl<P: Address> GossipLoop<P> {
     }
 
     /// Sends the local writes, unless they come so fast that they had better travel together.
-    pub fn send_writes(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
+    pub fn send_writes(&mut self, host: &mut impl GossipHost) -> Orders {
         self.send_unless_held(host);
         self.orders_after_sending(host)
     }
 
     /// Forwards the news that has just been read, without batching: the writer has batched it
     /// already if that was needed.
-    pub fn pass_on(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
+    pub fn pass_on(&mut self, host: &mut impl GossipHost) -> Orders {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| self.outbox.poll_peers_with_news(store, now_ms));
 
@@ -140,7 +141,7 @@ impl<P: Address> GossipLoop<P> {
 
     /// Sends a peer its news before an exchange takes over its link, so that the exchange finds the
     /// maps equal.
-    pub fn lend_link(&mut self, host: &mut impl GossipHost<P>, peer: P) {
+    pub fn lend_link(&mut self, host: &mut impl GossipHost, peer: SocketAddr) {
         let may_send = host.has_link(peer) && !host.is_isolated();
         if may_send && self.send_batches(host, peer).is_err() {
             self.outbox.note_lost_link(peer);
@@ -148,7 +149,7 @@ impl<P: Address> GossipLoop<P> {
         self.outbox.lend_link(peer);
     }
 
-    fn send_unless_held(&mut self, host: &mut impl GossipHost<P>) {
+    fn send_unless_held(&mut self, host: &mut impl GossipHost) {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| {
             let is_due = self.batching.poll_send(store.recent_updates.end(), now_ms);
@@ -161,7 +162,7 @@ impl<P: Address> GossipLoop<P> {
     }
 
     /// For the peers without a link, the outbox will ask for an exchange.
-    fn send_to_each(&mut self, host: &mut impl GossipHost<P>, peers: Vec<P>) {
+    fn send_to_each(&mut self, host: &mut impl GossipHost, peers: Vec<SocketAddr>) {
         self.resend_at_ms = None;
         if peers.is_empty() {
             return;
@@ -180,7 +181,11 @@ impl<P: Address> GossipLoop<P> {
     }
 
     /// Sends as much as the link has room for, and plans another try for the rest.
-    fn send_batches(&mut self, host: &mut impl GossipHost<P>, peer: P) -> Result<(), LinkClosed> {
+    fn send_batches(
+        &mut self,
+        host: &mut impl GossipHost,
+        peer: SocketAddr,
+    ) -> Result<(), LinkClosed> {
         // Read for each peer, so that our own delays do not count against its `ack`.
         let now_ms = host.uptime_ms();
 
@@ -205,8 +210,8 @@ impl<P: Address> GossipLoop<P> {
 
     fn read_acks(
         &mut self,
-        host: &mut impl GossipHost<P>,
-        peer: P,
+        host: &mut impl GossipHost,
+        peer: SocketAddr,
         now_ms: u64,
     ) -> Result<LinkStatus, LinkClosed> {
         let link = host.poll_link(peer)?;
@@ -217,7 +222,7 @@ impl<P: Address> GossipLoop<P> {
     }
 
     /// The whole loop has to run only if some news has found no link.
-    fn orders_after_sending(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
+    fn orders_after_sending(&mut self, host: &mut impl GossipHost) -> Orders {
         let needs_call = self.outbox.has_unserved()
             && host.with_state(|state| want_unserved(state.members, &mut self.outbox));
         if needs_call {
@@ -241,15 +246,15 @@ impl<P: Address> GossipLoop<P> {
         self.batching.holds_until_ms().is_some()
     }
 
-    pub fn sends_news_to(&self, peer: P) -> bool {
+    pub fn sends_news_to(&self, peer: SocketAddr) -> bool {
         self.outbox.has_branch(peer)
     }
 }
 
 // The whole loop.
-impl<P: Address> GossipLoop<P> {
+impl GossipLoop {
     /// Runs the loop once: takes in what has happened, sends news, and chooses whom to call.
-    pub fn run(&mut self, host: &mut impl GossipHost<P>) -> Orders<P> {
+    pub fn run(&mut self, host: &mut impl GossipHost) -> Orders {
         let mut orders = Orders::until(u64::MAX);
         let now_ms = host.uptime_ms();
 
@@ -278,9 +283,9 @@ impl<P: Address> GossipLoop<P> {
 
     fn take_in(
         &mut self,
-        events: Vec<Event<P>>,
-        mut state: GossipState<'_, P>,
-        orders: &mut Orders<P>,
+        events: Vec<Event>,
+        mut state: GossipState<'_>,
+        orders: &mut Orders,
         now_ms: u64,
     ) {
         let members = &mut *state.members;
@@ -309,7 +314,7 @@ impl<P: Address> GossipLoop<P> {
 
     fn follow_waiting(
         &mut self,
-        state: &mut GossipState<'_, P>,
+        state: &mut GossipState<'_>,
         drained_revision: Option<u64>,
         awaited: Option<Question>,
         now_ms: u64,
@@ -328,7 +333,7 @@ impl<P: Address> GossipLoop<P> {
         self.scheduler.follow_waiting(waiting, question, members, now_ms);
     }
 
-    fn choose_calls(&mut self, state: GossipState<'_, P>, orders: &mut Orders<P>, now_ms: u64) {
+    fn choose_calls(&mut self, state: GossipState<'_>, orders: &mut Orders, now_ms: u64) {
         let GossipState { members, lifecycle, .. } = state;
         let knew_of_news = self.scheduler.knows_of_news();
         let scheduled_ms = loop {
@@ -351,21 +356,21 @@ impl<P: Address> GossipLoop<P> {
     }
 
     /// For the gossip thread, after it has run the loop: records and returns when it wakes up next.
-    pub fn plan_sleep(&mut self, orders: &Orders<P>, now_ms: u64) -> u64 {
+    pub fn plan_sleep(&mut self, orders: &Orders, now_ms: u64) -> u64 {
         self.gossip_wakes_at_ms = orders.next_run_ms.min(now_ms + MAX_SLEEP_MS);
         self.gossip_wakes_at_ms
     }
 
     /// Returns whether the gossip thread would sleep too long for these orders, and must be woken.
     /// That costs as much as sending the news.
-    pub fn shorten_sleep(&mut self, orders: &Orders<P>) -> bool {
+    pub fn shorten_sleep(&mut self, orders: &Orders) -> bool {
         let is_earlier = orders.next_run_ms < self.gossip_wakes_at_ms;
         self.gossip_wakes_at_ms = self.gossip_wakes_at_ms.min(orders.next_run_ms);
         is_earlier
     }
 }
 
-impl<P> Orders<P> {
+impl Orders {
     /// Nothing to do before this time.
     fn until(next_run_ms: u64) -> Self {
         Self {

@@ -7,14 +7,14 @@
 use super::member::Member;
 use super::members::Members;
 use crate::core::exchange::{Exchange, Identity, ResponderTrust};
-use crate::core::news::Address;
 use crate::core::wire::{Claim, Extension, MAX_SILENT_ADDRESSES};
+use std::net::SocketAddr;
 
 /// Completes the identity of a node that is about to call `peer`.
-pub(super) fn complete_identity<P: Address>(
+pub(super) fn complete_identity(
     identity: Identity,
-    members: &Members<P>,
-    peer: P,
+    members: &Members,
+    peer: SocketAddr,
     now_ms: u64,
 ) -> Identity {
     let trust = members.trust_in(peer, now_ms);
@@ -22,20 +22,20 @@ pub(super) fn complete_identity<P: Address>(
 
     // A new pod asks even about those that it has yet to call, since the peers that know of their
     // leaving may be the next to go.
-    let is_unanswering = |member: &&Member<P>| member.is_failing() || member.is_slow;
+    let is_unanswering = |member: &&Member| member.is_failing() || member.is_slow;
     let is_untried =
-        |member: &&Member<P>| is_new && member.process.is_none() && !is_unanswering(member);
+        |member: &&Member| is_new && member.process.is_none() && !is_unanswering(member);
     let all = members.all().iter();
     let unheard = all.clone().filter(is_unanswering).chain(all.filter(is_untried));
 
     let unexplained = unheard.filter(|member| !members.has_left(member, now_ms));
 
     // A pod's tombstone TTL counts until its drain is known, even if DNS has dropped the pod.
-    let is_silent = |&address: &P| members.get(address).is_none_or(Member::is_failing);
+    let is_silent = |&address: &SocketAddr| members.get(address).is_none_or(Member::is_failing);
     let silent_holders = members.tombstone_ttls.undrained().filter(is_silent);
 
     let addresses = unexplained.map(|member| member.address).chain(silent_holders);
-    let nameable = addresses.filter(|&address| address != peer && has_port_of(address, peer));
+    let nameable = addresses.filter(|&address| address != peer && address.port() == peer.port());
 
     let process = members.get(peer).and_then(|member| member.process.as_deref());
     let mut other_pods = members.listed().filter(|pod| pod.address != peer);
@@ -50,14 +50,14 @@ pub(super) fn complete_identity<P: Address>(
 }
 
 /// Answers what the initiator has asked about other pods. `own` is any address with our port.
-pub fn answer_about_peers<P: Address>(
+pub fn answer_about_peers(
     exchange: &mut Exchange,
-    members: &Members<P>,
-    own: P,
+    members: &Members,
+    own: SocketAddr,
     now_ms: u64,
 ) {
     if exchange.other_pods().is_asked_for_addresses() {
-        let nameable = members.introductions(now_ms).filter(|address| has_port_of(*address, own));
+        let nameable = members.introductions(now_ms).filter(|address| address.port() == own.port());
         exchange.send_addresses(&mut nameable.map(|address| address.ip()));
     }
     if exchange.other_pods().asked_about().is_empty() {
@@ -67,7 +67,7 @@ pub fn answer_about_peers<P: Address>(
     let departures = &members.departures;
     let mut lines = Vec::new();
     for &address in exchange.other_pods().asked_about() {
-        let ago_ms = departures.drained_ago_ms(own.with_ip(address), now_ms);
+        let ago_ms = departures.drained_ago_ms(SocketAddr::new(address, own.port()), now_ms);
         lines.extend(ago_ms.map(|ago_ms| Extension::Left { address, ago_ms }));
     }
     lines.extend(departures.mixed_ago_ms(now_ms).map(|ago_ms| Extension::Mixed { ago_ms }));
@@ -75,27 +75,27 @@ pub fn answer_about_peers<P: Address>(
 }
 
 /// Notes what `peer`, which we have called, has said about other pods.
-pub(super) fn record_hearsay<P: Address>(
+pub(super) fn record_hearsay(
     exchange: &Exchange,
-    members: &mut Members<P>,
-    peer: P,
+    members: &mut Members,
+    peer: SocketAddr,
     now_ms: u64,
 ) {
     for &ip in exchange.other_pods().received_addresses() {
-        members.introduce(peer.with_ip(ip), now_ms);
+        members.introduce(SocketAddr::new(ip, peer.port()), now_ms);
     }
 
     for line in exchange.other_pods().received_departures() {
         match *line {
             Extension::Left { address, ago_ms } => {
-                members.record_reported_drain(peer.with_ip(address), ago_ms, now_ms);
+                members.record_reported_drain(
+                    SocketAddr::new(address, peer.port()),
+                    ago_ms,
+                    now_ms,
+                );
             }
             Extension::Mixed { ago_ms } => members.departures.note_mixed(ago_ms, now_ms),
             _ => {}
         }
     }
-}
-
-fn has_port_of<P: Address>(address: P, other: P) -> bool {
-    other.with_ip(address.ip()) == address
 }

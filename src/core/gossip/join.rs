@@ -28,7 +28,7 @@ pub(super) enum Join {
 
 impl Join {
     /// Begins the join of a node that is ready, and ends the join once no member is left to tell.
-    pub fn advance<P>(&mut self, members: &[Member<P>], next_call: u64) {
+    pub fn advance(&mut self, members: &[Member], next_call: u64) {
         if *self == Self::NotBegun {
             *self = Self::Calling { first_call: next_call };
         }
@@ -42,14 +42,14 @@ impl Join {
     }
 
     /// Whether the join needs another exchange with this member.
-    pub fn awaits<P>(self, member: &Member<P>) -> bool {
+    pub fn awaits(self, member: &Member) -> bool {
         // One peer may report the drain of a former pod, while another names the successor.
         let seems_gone = if member.is_named { member.is_suspect() } else { member.seems_gone() };
         self.is_calling() && member.join_exchanges < EXCHANGES_WITH_EACH && !seems_gone
     }
 
     /// Counts a successful call to this member, if the call has fetched all that it could.
-    pub fn record_response<P>(self, member: &mut Member<P>, summary: &Summary) {
+    pub fn record_response(self, member: &mut Member, summary: &Summary) {
         let Self::Calling { first_call } = self else { return };
 
         let has_fetched = summary.has_all_of_peer || summary.is_either_side_full;

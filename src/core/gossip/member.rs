@@ -19,6 +19,7 @@
 use crate::core::exchange::{NewsAgreement, Summary};
 use crate::core::store::{Holder, KnownToHave, Size};
 use crate::core::wire::Claim;
+use std::net::SocketAddr;
 
 /// An address counts as dead after this many failures in a row.
 const DEAD_AFTER_FAILURES: u32 = 3;
@@ -48,8 +49,8 @@ const BALANCED_AFTER_CHANGES: u8 = 4;
 const PROBES_ONCE_BALANCED: u8 = 4 * PROBES;
 
 /// One address of a peer.
-pub struct Member<P> {
-    pub address: P,
+pub struct Member {
+    pub address: SocketAddr,
     /// Whether DNS lists the address. Otherwise it is an [acquaintance](super::acquaintances).
     pub is_listed: bool,
     /// Whether a DNS answer that lists this node has listed the address too. The pods in any other
@@ -159,8 +160,8 @@ impl Question {
 }
 
 // How our calls have gone.
-impl<P> Member<P> {
-    pub(super) fn new(address: P, is_listed: bool, now_ms: u64) -> Self {
+impl Member {
+    pub(super) fn new(address: SocketAddr, is_listed: bool, now_ms: u64) -> Self {
         Self {
             address,
             is_listed,
@@ -308,7 +309,7 @@ impl<P> Member<P> {
 }
 
 // What the member can be relied on for.
-impl<P> Member<P> {
+impl Member {
     /// The id of the process that last responded at the address.
     pub fn node(&self) -> Option<u32> {
         self.process.as_ref().map(|process| process.node)

@@ -5,8 +5,7 @@
 //! keeps that table in step with the node's own state. The [`Scheduler`] decides from the table whom
 //! to call, and the [`GossipLoop`] drives the scheduler and pushes fresh writes to peers.
 //!
-//! Throughout this folder, `P` is the type of a peer's address, and time is the uptime of the
-//! process in milliseconds.
+//! Throughout this folder, time is the uptime of the process in milliseconds.
 
 // Who the peers are.
 mod discovery;

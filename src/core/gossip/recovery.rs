@@ -16,6 +16,7 @@ use super::members::Members;
 use crate::core::exchange::{Completeness, Fresh, Identity, ResponderTrust, Summary};
 use crate::core::store::{NodeRevision, SaveInterval, Store, Version};
 use crate::core::wire::WIRE_VERSIONS;
+use std::net::SocketAddr;
 
 /// How many predecessors of its process a node remembers.
 pub const MAX_FORMER_IDS: usize = 16;
@@ -260,10 +261,10 @@ impl Recovery {
 
     /// Records a successful exchange, here and in `members`. `called` is the member that we called,
     /// if we opened the exchange.
-    pub fn record_exchange<P: Copy + Ord>(
+    pub fn record_exchange(
         &mut self,
-        members: &mut Members<P>,
-        called: Option<P>,
+        members: &mut Members,
+        called: Option<SocketAddr>,
         summary: &Summary,
         uptime_ms: u64,
     ) {
@@ -352,7 +353,7 @@ impl Recovery {
 }
 
 impl Standing {
-    fn of<P: Copy + Ord>(members: &Members<P>, called: Option<P>, summary: &Summary) -> Self {
+    fn of(members: &Members, called: Option<SocketAddr>, summary: &Summary) -> Self {
         let Some(peer) = called.and_then(|address| members.get(address)) else {
             return Self::Bystander;
         };
@@ -417,9 +418,9 @@ impl Return {
         self.bystanders.push(Bystander { node, waits_since_ms: uptime_ms });
     }
 
-    fn record_exchange<P: Copy + Ord>(
+    fn record_exchange(
         &mut self,
-        members: &Members<P>,
+        members: &Members,
         standing: Standing,
         summary: &Summary,
     ) -> ReturnStatus {
@@ -478,7 +479,7 @@ impl Return {
     }
 
     /// Keeps only the latest verdict of each process, and none of processes that DNS no longer lists.
-    fn add_verdict<P: Copy + Ord>(&mut self, members: &Members<P>, verdict: Verdict) {
+    fn add_verdict(&mut self, members: &Members, verdict: Verdict) {
         let is_listed = |node| members.listed().any(|member| member.node() == Some(node));
         self.verdicts.retain(|earlier| earlier.node != verdict.node && is_listed(earlier.node));
         self.verdicts.push(verdict);

@@ -18,6 +18,7 @@ use super::member::Member;
 use super::members::Members;
 use crate::core::news::MAX_DIRECT_PEERS;
 use fastrand::Rng;
+use std::net::SocketAddr;
 
 /// How many peers a round tries until one responds.
 const MAX_TRIES: u32 = 3;
@@ -36,7 +37,7 @@ const MAX_REST_MS: u64 = 30_000;
 /// isolated.
 const MIN_ROUNDS_PER_TOMBSTONE_TTL: u64 = 10;
 
-pub(super) struct Rounds<P> {
+pub(super) struct Rounds {
     rng: Rng,
     /// The configured interval.
     base_interval_ms: u64,
@@ -51,7 +52,7 @@ pub(super) struct Rounds<P> {
     /// How many exchanges the current round may still open.
     tries_left: u32,
     /// The peers left in this cycle; the last is next.
-    cycle: Vec<P>,
+    cycle: Vec<SocketAddr>,
     /// Counts the calls of `route_along_ring`, to tell when it is the cycle's turn.
     ring_rounds: u32,
     /// Whether the map has changed since the last round began.
@@ -67,7 +68,7 @@ enum Route {
     Elsewhere,
 }
 
-impl<P: Copy + Ord> Rounds<P> {
+impl Rounds {
     /// Rounds whose interval stays fixed unless [`Rounds::allow_rest`] is called.
     pub fn new(interval_ms: u64, now_ms: u64, mut rng: Rng) -> Self {
         Self {
@@ -90,7 +91,7 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     /// The longest interval at rest.
-    fn max_interval_ms(&self, members: &Members<P>) -> u64 {
+    fn max_interval_ms(&self, members: &Members) -> u64 {
         let Some(own_ttl_ms) = self.tombstone_ttl_ms else { return self.base_interval_ms };
 
         let ttl_ms = members.tombstone_ttls.shortest_ms(own_ttl_ms);
@@ -100,10 +101,10 @@ impl<P: Copy + Ord> Rounds<P> {
     /// The peer to call now, if a round is due or has tries left.
     pub fn next_peer(
         &mut self,
-        members: &Members<P>,
-        calls: &OpenCalls<P>,
+        members: &Members,
+        calls: &OpenCalls,
         now_ms: u64,
-    ) -> Option<P> {
+    ) -> Option<SocketAddr> {
         if !calls.has_unreserved_room() {
             return None;
         }
@@ -119,7 +120,7 @@ impl<P: Copy + Ord> Rounds<P> {
         self.use_try(members, calls, now_ms)
     }
 
-    fn begin(&mut self, members: &Members<P>, now_ms: u64) {
+    fn begin(&mut self, members: &Members, now_ms: u64) {
         let next_in_ms = self.plan(members, now_ms);
         self.due_ms = now_ms + next_in_ms;
         self.tries_left = MAX_TRIES;
@@ -132,8 +133,8 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     /// Takes the next free peer from the cycle. If no peer is free, the round ends.
-    fn use_try(&mut self, members: &Members<P>, calls: &OpenCalls<P>, now_ms: u64) -> Option<P> {
-        let is_free = |peer: &P| {
+    fn use_try(&mut self, members: &Members, calls: &OpenCalls, now_ms: u64) -> Option<SocketAddr> {
+        let is_free = |peer: &SocketAddr| {
             members.get(*peer).is_some_and(|member| {
                 now_ms >= member.back_off.until_ms() && calls.has_room_for(member, Purpose::Round)
             })
@@ -150,14 +151,14 @@ impl<P: Copy + Ord> Rounds<P> {
     }
 
     /// Shuffles all peers. Independent random draws would leave some peers out for long.
-    fn begin_cycle(&mut self, members: &Members<P>) {
+    fn begin_cycle(&mut self, members: &Members) {
         self.cycle = members.addresses();
         self.rng.shuffle(&mut self.cycle);
     }
 
     /// Decides whether the node rests, and whom the round contacts first. Returns the time until
     /// the next round.
-    fn plan(&mut self, members: &Members<P>, now_ms: u64) -> u64 {
+    fn plan(&mut self, members: &Members, now_ms: u64) -> u64 {
         let news_flows_smoothly = self.has_news && self.is_in_order;
         self.has_news = false;
         self.is_in_order = true;
@@ -176,7 +177,7 @@ impl<P: Copy + Ord> Rounds<P> {
         let longest_gap_ms = 3 * max_interval_ms / 2;
         let is_called = members.called_ms().is_some_and(|ms| now_ms < ms + longest_gap_ms);
         let gets_news = is_called && members.why_incomplete().is_none();
-        let unsettled: Vec<P> = members.unsettled().collect();
+        let unsettled: Vec<SocketAddr> = members.unsettled().collect();
         if members.all().is_empty() || (gets_news && unsettled.is_empty()) {
             return self.plan_resting_round(members);
         }
@@ -185,7 +186,7 @@ impl<P: Copy + Ord> Rounds<P> {
         self.jittered_interval_ms()
     }
 
-    fn plan_resting_round(&mut self, members: &Members<P>) -> u64 {
+    fn plan_resting_round(&mut self, members: &Members) -> u64 {
         self.interval_ms = self.max_interval_ms(members).min(2 * self.interval_ms);
 
         match self.route_along_ring(members) {
@@ -197,7 +198,7 @@ impl<P: Copy + Ord> Rounds<P> {
 
     /// Prefers one of the peers that keep the node from resting, but only in every other round: a
     /// peer that never settles must not displace the others.
-    fn plan_settling_round(&mut self, unsettled: Vec<P>) {
+    fn plan_settling_round(&mut self, unsettled: Vec<SocketAddr>) {
         self.interval_ms = self.base_interval_ms;
 
         if self.quiet_rounds % 2 == 0 {
@@ -207,7 +208,7 @@ impl<P: Copy + Ord> Rounds<P> {
 
     /// Makes our successor the next peer by pushing it onto `cycle`, except in the rounds that are
     /// left to the shuffled order.
-    fn route_along_ring(&mut self, members: &Members<P>) -> Route {
+    fn route_along_ring(&mut self, members: &Members) -> Route {
         self.ring_rounds = self.ring_rounds.wrapping_add(1);
         if self.ring_rounds % CYCLE_EVERY_ROUNDS == 0 {
             return Route::Elsewhere;
@@ -220,7 +221,7 @@ impl<P: Copy + Ord> Rounds<P> {
         // Calls to a full successor alone would leave this node isolated, so every other round
         // goes to the next peer that has room.
         let successor = members.ring().next();
-        let has_room = |&peer: &P| !members.get(peer).is_some_and(Member::is_full);
+        let has_room = |&peer: &SocketAddr| !members.get(peer).is_some_and(Member::is_full);
         let stand_in = members.ring().find(has_room).filter(|&peer| Some(peer) != successor);
         if stand_in.is_some() && self.ring_rounds % 2 == 0 {
             self.cycle.extend(stand_in);

@@ -12,16 +12,15 @@ use super::member::Member;
 use super::members::Members;
 use super::recovery::Recovery;
 use crate::core::exchange::{Exchange, Identity, Summary};
-use crate::core::news::Address;
 use crate::core::store::{KnownToHave, Store, key_hash};
-use std::fmt::Display;
+use std::net::SocketAddr;
 
 /// The pause between two calls to a peer while the node has no room for the group's values.
 const STALLED_PAUSE_MS: u64 = 5_000;
 
 /// What a node knows besides its store, borrowed for one step.
-pub struct GossipState<'a, P> {
-    pub members: &'a mut Members<P>,
+pub struct GossipState<'a> {
+    pub members: &'a mut Members,
     pub lifecycle: &'a mut Lifecycle,
     pub recovery: &'a mut Recovery,
 }
@@ -34,7 +33,7 @@ pub struct CallEffects {
     pub has_clock_jumped: bool,
 }
 
-impl<P: Address> GossipState<'_, P> {
+impl GossipState<'_> {
     /// Draws the conclusions from the latest look-ups and calls. Returns the reason if the node has
     /// become ready.
     pub fn poll_readiness(&mut self, uptime_ms: u64) -> Option<Ready> {
@@ -50,7 +49,7 @@ impl<P: Address> GossipState<'_, P> {
     }
 
     /// Returns what [`Exchange::initiate`] needs for a call to `peer`.
-    pub fn prepare_call(&mut self, peer: P, now: Now) -> (Identity, KnownToHave) {
+    pub fn prepare_call(&mut self, peer: SocketAddr, now: Now) -> (Identity, KnownToHave) {
         let identity = self.recovery.identity(self.lifecycle, now);
         let identity = complete_identity(identity, self.members, peer, now.uptime_ms);
 
@@ -61,13 +60,10 @@ impl<P: Address> GossipState<'_, P> {
     pub fn record_call(
         &mut self,
         store: &mut Store,
-        peer: P,
+        peer: SocketAddr,
         exchange: &Exchange,
         uptime_ms: u64,
-    ) -> CallEffects
-    where
-        P: Display,
-    {
+    ) -> CallEffects {
         let summary = &exchange.summary();
         let member = exchange.has_called_member().then_some(peer);
 
@@ -97,7 +93,7 @@ impl<P: Address> GossipState<'_, P> {
 
     /// Records a successful exchange that a peer has opened. `caller` is the address at which that
     /// peer listens. Returns whether the exchange may change whom to call.
-    pub fn record_answer(&mut self, caller: P, summary: &Summary, uptime_ms: u64) -> bool {
+    pub fn record_answer(&mut self, caller: SocketAddr, summary: &Summary, uptime_ms: u64) -> bool {
         self.recovery.record_exchange(self.members, None, summary, uptime_ms);
         let concerns_scheduler = self.members.record_caller(caller, summary, uptime_ms);
 

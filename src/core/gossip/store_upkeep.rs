@@ -7,10 +7,9 @@
 use super::member::Member;
 use super::members::Members;
 use crate::core::exchange::Summary;
-use crate::core::news::Address;
 use crate::core::store::{MAX_CLOCKS, Store};
 
-impl<P: Address> Members<P> {
+impl Members {
     /// Gives the store the clock of a member that we have called. The store knows an address only
     /// by its hash. Returns whether a clock has jumped.
     pub(super) fn record_clock(
@@ -60,14 +59,14 @@ impl<P: Address> Members<P> {
         }
     }
 
-    fn clock_voters(&self) -> impl Iterator<Item = &Member<P>> {
+    fn clock_voters(&self) -> impl Iterator<Item = &Member> {
         self.all().iter().filter(|member| self.has_vote(member))
     }
 
     /// A guest's clock does not count, or any Job could shift the expiry of a single replica's keys.
     /// A join gives no vote either: a pod that was killed would vote beside its replacement, which
     /// may have the same wrong clock.
-    fn has_vote(&self, member: &Member<P>) -> bool {
+    fn has_vote(&self, member: &Member) -> bool {
         member.is_listed || !(member.is_guest() || self.has_only_joined(member.address))
     }
 

@@ -7,8 +7,8 @@
 use super::departures::Departures;
 use super::member::Member;
 use crate::core::exchange::Summary;
-use crate::core::news::Address;
 use crate::core::store::{Contact, Holder};
+use std::net::SocketAddr;
 
 /// How long a pod's TTL counts after the pod has last answered.
 const COUNTS_FOR_MS: u64 = 3_600_000;
@@ -17,27 +17,27 @@ const COUNTS_FOR_MS: u64 = 3_600_000;
 const MAX_PODS: usize = 1024;
 
 /// The TTLs that responders have stated.
-pub(super) struct TombstoneTtls<P> {
+pub(super) struct TombstoneTtls {
     /// The latest answer comes last. A pod's TTL is left out if it can make no difference.
-    stated: Vec<Stated<P>>,
+    stated: Vec<Stated>,
     /// Whether this node is a guest, whose own TTL does not count.
     is_guest: bool,
 }
 
-struct Stated<P> {
-    address: P,
+struct Stated {
+    address: SocketAddr,
     ttl_ms: u64,
     until_ms: u64,
     has_drained: bool,
 }
 
-impl<P: Copy + Ord> TombstoneTtls<P> {
+impl TombstoneTtls {
     pub fn new() -> Self {
         Self { stated: Vec::new(), is_guest: false }
     }
 
     /// Records the TTL of the pod that has answered our call to this address.
-    pub fn record(&mut self, address: P, summary: &Summary, own_ttl_ms: u64, now_ms: u64) {
+    pub fn record(&mut self, address: SocketAddr, summary: &Summary, own_ttl_ms: u64, now_ms: u64) {
         let Some(ttl_ms) = summary.peer_tombstone_ttl_ms else { return };
         self.is_guest = summary.is_guest;
         self.stated.retain(|stated| stated.address != address);
@@ -58,24 +58,24 @@ impl<P: Copy + Ord> TombstoneTtls<P> {
     }
 
     /// The pods whose TTL would stop counting if a peer reported their drain.
-    pub fn undrained(&self) -> impl Iterator<Item = P> + '_ {
+    pub fn undrained(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.stated.iter().filter(|stated| !stated.has_drained).map(|stated| stated.address)
     }
 }
 
-impl<P: Address> TombstoneTtls<P> {
+impl TombstoneTtls {
     /// Forgets the TTLs that no longer count. Returns the pod whose TTL applies, unless ours does.
     pub fn poll_holder(
         &mut self,
-        members: &[Member<P>],
-        departures: &Departures<P>,
+        members: &[Member],
+        departures: &Departures,
         own_ttl_ms: u64,
         now_ms: u64,
     ) -> Option<Holder> {
         // A listed pod that has never answered may be as old as the pods that have drained. Their
         // TTL stands in for its own, or a roll-out during its absence would bring deleted keys back.
         let is_unknown =
-            |pod: &&Member<P>| pod.is_listed && pod.process.is_none() && !pod.is_draining();
+            |pod: &&Member| pod.is_listed && pod.process.is_none() && !pod.is_draining();
         let unknown_pod = members.iter().find(is_unknown).map(|pod| pod.address);
 
         self.stated.retain_mut(|stated| {

@@ -3,6 +3,7 @@
 
 use super::member::{Member, SETTLED_MS};
 use super::members::Members;
+use std::net::SocketAddr;
 
 /// A change in the membership that is worth a log line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -17,13 +18,14 @@ pub enum Transition {
     Back,
 }
 
-pub struct Transitions<P> {
+#[derive(Default)]
+pub struct Transitions {
     /// The peers that the log has mentioned, sorted by address.
-    mentions: Vec<Mention<P>>,
+    mentions: Vec<Mention>,
 }
 
-struct Mention<P> {
-    address: P,
+struct Mention {
+    address: SocketAddr,
     reported: Reported,
     /// Since when the address is no member.
     missing_since_ms: Option<u64>,
@@ -38,18 +40,12 @@ enum Reported {
     FailingFromTheStart,
 }
 
-impl<P> Default for Transitions<P> {
-    fn default() -> Self {
-        Self { mentions: Vec::new() }
-    }
-}
-
-impl<P: Copy + Ord> Transitions<P> {
+impl Transitions {
     /// Who has joined, left, kept failing or come back since the last call.
-    pub fn take(&mut self, members: &Members<P>, now_ms: u64) -> Vec<(Transition, P)> {
+    pub fn take(&mut self, members: &Members, now_ms: u64) -> Vec<(Transition, SocketAddr)> {
         let mut transitions = Vec::new();
         // DNS goes on listing a pod that has drained, and its silence is no fault.
-        let has_exited = |pod: &Member<P>| pod.is_failing() && members.has_left(pod, now_ms);
+        let has_exited = |pod: &Member| pod.is_failing() && members.has_left(pod, now_ms);
         for member in members.all().iter().filter(|member| !has_exited(member)) {
             transitions.extend(self.follow(member).map(|transition| (transition, member.address)));
         }
@@ -70,7 +66,7 @@ impl<P: Copy + Ord> Transitions<P> {
     }
 
     /// Returns what the log has yet to say about a member, and counts that as said.
-    fn follow(&mut self, member: &Member<P>) -> Option<Transition> {
+    fn follow(&mut self, member: &Member) -> Option<Transition> {
         let address = member.address;
         let found = self.mentions.binary_search_by_key(&address, |mention| mention.address);
         let earlier = found.ok().map(|index| self.mentions[index].reported);
@@ -86,7 +82,7 @@ impl<P: Copy + Ord> Transitions<P> {
     }
 }
 
-fn next_report<P>(member: &Member<P>, earlier: Option<Reported>) -> Option<(Reported, Transition)> {
+fn next_report(member: &Member, earlier: Option<Reported>) -> Option<(Reported, Transition)> {
     use Reported::{FailingAfterJoining, FailingFromTheStart, Responding};
 
     if member.is_alive() {

@@ -14,4 +14,4 @@ mod reader;
 
 pub use outbox::{Batch, Delivery, MAX_NEWS_RECORD_BYTES, Outbox};
 pub use reader::NewsReader;
-pub use tree::{Address, Branch, MAX_DIRECT_PEERS, branches, connections_to_keep};
+pub use tree::{Branch, MAX_DIRECT_PEERS, branches, connections_to_keep};

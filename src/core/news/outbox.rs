@@ -13,6 +13,7 @@ use super::tree::Branch;
 use crate::core::exchange::{FULL_PIECE_BYTES, NewsAgreement, SMALL_SEGMENT_BYTES};
 use crate::core::store::Store;
 use crate::core::wire::{Message, write_record};
+use std::net::SocketAddr;
 
 /// A longer record goes by an exchange, where it waits for memory and behind the small records.
 pub const MAX_NEWS_RECORD_BYTES: usize = FULL_PIECE_BYTES - 1024;
@@ -38,10 +39,10 @@ const EXCHANGES_FOR_LINK: u8 = 2;
 /// happens behind a load balancer.
 const MAX_FUTILE_EXCHANGES: u8 = 2 * EXCHANGES_FOR_LINK;
 
-/// How far each peer has been sent the news; `P` is a peer's address.
-pub struct Outbox<P> {
+/// How far each peer has been sent the news.
+pub struct Outbox {
     /// One for each branch of the tree, the highest level first.
-    cursors: Vec<Cursor<P>>,
+    cursors: Vec<Cursor>,
     /// The end of the list of updates, as of the last [`Outbox::poll_peers_with_news`].
     end: u64,
     is_enabled: bool,
@@ -70,8 +71,8 @@ pub enum Delivery {
 }
 
 /// The state of our news for one peer.
-struct Cursor<P> {
-    branch: Branch<P>,
+struct Cursor {
+    branch: Branch,
     /// The index of the next update to send.
     sent: u64,
     /// The updates before this index need not be sent again, even if the link is lost.
@@ -106,16 +107,16 @@ struct OpenExchange {
     is_repair: bool,
 }
 
-impl<P> Default for Outbox<P> {
+impl Default for Outbox {
     fn default() -> Self {
         Self { cursors: Vec::new(), end: 0, is_enabled: true }
     }
 }
 
 // Sending on links.
-impl<P: Copy + PartialEq> Outbox<P> {
+impl Outbox {
     /// Brings the cursors up to date with the store, and returns the peers that are due a batch.
-    pub fn poll_peers_with_news(&mut self, store: &Store, now_ms: u64) -> Vec<P> {
+    pub fn poll_peers_with_news(&mut self, store: &Store, now_ms: u64) -> Vec<SocketAddr> {
         self.end = store.recent_updates.end();
 
         let mut peers = Vec::new();
@@ -131,7 +132,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
 
     /// Replaces the contents of `out` with the peer's next batch, which may be empty, and counts
     /// that as sent.
-    pub fn write_batch(&mut self, peer: P, store: &Store, now_ms: u64, out: &mut Batch) {
+    pub fn write_batch(&mut self, peer: SocketAddr, store: &Store, now_ms: u64, out: &mut Batch) {
         out.bytes.clear();
         out.records = 0;
         out.has_more = false;
@@ -142,7 +143,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// Notes that the peer has answered the `ack` with this index.
-    pub fn note_ack(&mut self, peer: P, index: u64, now_ms: u64) {
+    pub fn note_ack(&mut self, peer: SocketAddr, index: u64, now_ms: u64) {
         let Some(cursor) = self.cursor(peer) else { return };
         let Some(last_ack) = cursor.last_ack else { return };
 
@@ -157,7 +158,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// The peers from which an answer to `ack` is due, and since when.
-    pub fn unanswered(&self) -> impl Iterator<Item = (P, u64)> + '_ {
+    pub fn unanswered(&self) -> impl Iterator<Item = (SocketAddr, u64)> + '_ {
         let cursors = self.cursors.iter();
         cursors.filter_map(|cursor| Some((cursor.branch.peer, cursor.last_ack?.since_ms)))
     }
@@ -168,22 +169,22 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// Notes that the link has broken, so that what it carried last may be lost.
-    pub fn note_lost_link(&mut self, peer: P) {
+    pub fn note_lost_link(&mut self, peer: SocketAddr) {
         if let Some(cursor) = self.cursor(peer) {
             cursor.rewind();
         }
     }
 
-    fn cursor(&mut self, peer: P) -> Option<&mut Cursor<P>> {
+    fn cursor(&mut self, peer: SocketAddr) -> Option<&mut Cursor> {
         self.cursors.iter_mut().find(|cursor| cursor.branch.peer == peer)
     }
 }
 
 // Exchanges, which open links and stand in for them.
-impl<P: Copy + PartialEq> Outbox<P> {
+impl Outbox {
     /// Notes that there is news for the peer, and no link to it. That asks for an exchange to open
     /// one, or for a repair if earlier exchanges have opened none.
-    pub fn note_missing_link(&mut self, peer: P) {
+    pub fn note_missing_link(&mut self, peer: SocketAddr) {
         let Some(cursor) = self.cursor(peer) else { return };
         if cursor.exchange.is_some() {
             return;
@@ -208,8 +209,8 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// The peers that have been found, since the last call, to lack news that no link can carry.
-    pub fn take_unserved(&mut self) -> impl Iterator<Item = P> + '_ {
-        let take = |cursor: &mut Cursor<P>| {
+    pub fn take_unserved(&mut self) -> impl Iterator<Item = SocketAddr> + '_ {
+        let take = |cursor: &mut Cursor| {
             std::mem::take(&mut cursor.needs_exchange).then_some(cursor.branch.peer)
         };
         self.cursors.iter_mut().filter_map(take)
@@ -217,7 +218,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
 
     /// Notes that an exchange with the peer begins, for whatever reason. Returns the height up to
     /// which the peer is to repair its own levels; 0 for none.
-    pub fn note_exchange_begun(&mut self, peer: P) -> u8 {
+    pub fn note_exchange_begun(&mut self, peer: SocketAddr) -> u8 {
         let end = self.end;
         let Some(cursor) = self.cursor(peer) else { return 0 };
         let height = if cursor.is_being_repaired() { cursor.branch.height } else { 0 };
@@ -231,7 +232,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
     /// Notes that an exchange takes over the link, and will skip the `ack` answers that are on
     /// their way. The exchange gives the peer whatever it has missed, but does not make a forwarder
     /// pass that on. So a forwarder is sent its unacknowledged news again.
-    pub fn lend_link(&mut self, peer: P) {
+    pub fn lend_link(&mut self, peer: SocketAddr) {
         match self.cursor(peer) {
             Some(cursor) if cursor.is_leaf() => cursor.last_ack = None,
             Some(cursor) => cursor.rewind(),
@@ -240,7 +241,12 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// Notes that the exchange has ended, with what it has delivered and agreed on.
-    pub fn note_exchange_ended(&mut self, peer: P, delivery: Delivery, news: NewsAgreement) {
+    pub fn note_exchange_ended(
+        &mut self,
+        peer: SocketAddr,
+        delivery: Delivery,
+        news: NewsAgreement,
+    ) {
         let Some(cursor) = self.cursor(peer) else { return };
         let Some(exchange) = cursor.exchange.take() else { return };
 
@@ -270,21 +276,21 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// Whether too many exchanges in a row have served only the peer, and not the nodes behind it.
-    pub fn fails_to_forward(&self, peer: P) -> bool {
+    pub fn fails_to_forward(&self, peer: SocketAddr) -> bool {
         let cursor = self.cursors.iter().find(|cursor| cursor.branch.peer == peer);
         cursor.is_some_and(|cursor| cursor.futile_exchanges >= MAX_FUTILE_EXCHANGES)
     }
 }
 
 // The shape of the tree.
-impl<P: Copy + PartialEq> Outbox<P> {
+impl Outbox {
     /// An outbox that never has a branch. With it, the simulator shows that rounds alone converge.
     pub fn disabled() -> Self {
         Self { is_enabled: false, ..Self::default() }
     }
 
     /// Replaces the branches. Those that are unchanged keep their cursors.
-    pub fn set_branches(&mut self, branches: Vec<Branch<P>>) {
+    pub fn set_branches(&mut self, branches: Vec<Branch>) {
         if !self.is_enabled {
             return;
         }
@@ -299,7 +305,7 @@ impl<P: Copy + PartialEq> Outbox<P> {
     }
 
     /// A new branch takes over all the news that the old branches on its level have yet to deliver.
-    fn new_cursor(&self, branch: Branch<P>) -> Cursor<P> {
+    fn new_cursor(&self, branch: Branch) -> Cursor {
         let on_level = || self.cursors.iter().filter(|old| old.branch.level == branch.level);
         let delivered = on_level().map(|old| old.delivered).min().unwrap_or(self.end);
         let needs_repair = on_level().any(Cursor::is_being_repaired);
@@ -317,18 +323,18 @@ impl<P: Copy + PartialEq> Outbox<P> {
         }
     }
 
-    pub fn has_branch(&self, peer: P) -> bool {
+    pub fn has_branch(&self, peer: SocketAddr) -> bool {
         self.cursors.iter().any(|cursor| cursor.branch.peer == peer)
     }
 
     /// A peer's place in the order of sending. The highest level comes first, since it has the most
     /// nodes behind it, and peers without a branch last.
-    pub fn place(&self, peer: P) -> u64 {
+    pub fn place(&self, peer: SocketAddr) -> u64 {
         self.cursors.iter().take_while(|cursor| cursor.branch.peer != peer).count() as u64
     }
 }
 
-impl<P> Cursor<P> {
+impl Cursor {
     /// Moves to the next update that is meant for this peer, or else to the end of the list.
     fn skip_to_next_news(&mut self, store: &Store) {
         let updates = &store.recent_updates;

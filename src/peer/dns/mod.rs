@@ -86,7 +86,7 @@ fn keep_resolving(node: &Node, name_index: usize, host: &Host) {
 }
 
 /// Hands a result to the members. Only a change wakes the gossip thread.
-fn record_look_up(node: &Node, name_index: usize, resolution: Resolution<SocketAddr>) {
+fn record_look_up(node: &Node, name_index: usize, resolution: Resolution) {
     // A sidecar started without any settings has no cluster to miss, and many desktop resolvers
     // answer its single-label default name with an error. So an error counts as "no such name".
     let is_standalone = !node.config.is_service_set && node.config.pod_ip.is_none();

@@ -124,7 +124,7 @@ impl Resolver {
     pub fn look_up(
         &mut self,
         own_ip: Option<IpAddr>,
-        report: &mut dyn FnMut(Resolution<SocketAddr>),
+        report: &mut dyn FnMut(Resolution),
     ) -> Result<usize, &'static str> {
         let result = self.find(own_ip, report);
         self.is_first_look_up = false;
@@ -146,11 +146,7 @@ impl Resolver {
         }
     }
 
-    fn find(
-        &mut self,
-        own_ip: Option<IpAddr>,
-        report: &mut dyn FnMut(Resolution<SocketAddr>),
-    ) -> LookUpResult {
+    fn find(&mut self, own_ip: Option<IpAddr>, report: &mut dyn FnMut(Resolution)) -> LookUpResult {
         self.follow_resolv_conf();
 
         if is_in_hosts_file(self.platform.open("/etc/hosts"), &self.name) {
@@ -238,7 +234,7 @@ impl Resolver {
 
     /// Asks the system's resolver, and reports its answer at once if there is none yet, so that a
     /// slow nameserver does not delay the start.
-    fn ask_system(&mut self, report: &mut dyn FnMut(Resolution<SocketAddr>)) -> Vec<SocketAddr> {
+    fn ask_system(&mut self, report: &mut dyn FnMut(Resolution)) -> Vec<SocketAddr> {
         if matches!(self.answered_by, AnsweredBy::System) {
             // With a mere head start, a name that it is slow to find would come and go. It gets
             // this much time again only if it answers again.
@@ -259,7 +255,7 @@ impl Resolver {
     fn search(
         &mut self,
         own_ip: Option<IpAddr>,
-        report: &mut dyn FnMut(Resolution<SocketAddr>),
+        report: &mut dyn FnMut(Resolution),
     ) -> LookUpResult {
         let own_family = self.own_family(own_ip);
         let panel = self.panel.clone();
@@ -384,7 +380,7 @@ impl Found {
         Self { addresses, is_truncated: IS_MUSL && is_at_limit }
     }
 
-    fn into_resolution(self) -> Resolution<SocketAddr> {
+    fn into_resolution(self) -> Resolution {
         if self.is_truncated {
             Resolution::Truncated(self.addresses)
         } else {

@@ -4,6 +4,7 @@
 //! returning node drops an entry that a receipt covers if the peer no longer has it. In these tests
 //! the writer is the returning node, and the witness is the peer that gave the receipt.
 
+use crate::simulator::addresses::to_address;
 use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, identity_at, isolated_member, member,
     new_recovery, seen, store, store_with, tombstone, value, values,
@@ -273,8 +274,8 @@ fn a_return_that_is_cut_off_again_begins_anew() {
 
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
-    members.set_listed(&[2, 3], 0);
-    recovery.record_exchange(&mut members, Some(2), &incomplete, 0);
+    members.set_listed(&[to_address(2), to_address(3)], 0);
+    recovery.record_exchange(&mut members, Some(to_address(2)), &incomplete, 0);
 
     assert!(identity_at(&mut recovery, TTL_MS / 2).withholds_up_to.is_none());
     assert!(identity_at(&mut recovery, TTL_MS / 2 + 1).withholds_up_to.is_some());
@@ -285,11 +286,11 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
     let mut node = store_with(1, &values("old", 3));
     let mut recovery = new_recovery(TTL_MS);
     let mut members = Members::default();
-    members.set_listed(&[2], 0);
+    members.set_listed(&[to_address(2)], 0);
 
     let ours = (&mut node, identity_at(&mut recovery, 0));
     let last_call = exchange_as(ours, (&mut store(2), member()), WALL_MS).initiator;
-    recovery.record_exchange(&mut members, Some(2), &last_call, 0);
+    recovery.record_exchange(&mut members, Some(to_address(2)), &last_call, 0);
 
     for (uptime_ms, keys_given) in [(TTL_MS / 2, 3), (TTL_MS / 2 + 1, 0)] {
         let mut newcomer = store(3);
@@ -307,7 +308,7 @@ fn a_caller_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
     let interval = SaveInterval::Default { ms: 1_000 };
     recovery.resume_from_disk(&mut node, store_with(1, &values("old", 3)), Vec::new(), interval);
     let mut members = Members::default();
-    members.set_listed(&[2], 0);
+    members.set_listed(&[to_address(2)], 0);
 
     for (caller, uptime_ms, keys_given) in [(7, 0, 0), (7, 5_000, 3), (8, 5_000, 0), (8, 10_000, 3)]
     {

@@ -4,15 +4,17 @@
 //! *leaf*, which passes nothing on.
 
 use super::messages;
+use crate::simulator::addresses::to_address;
 use crate::support::{WALL_MS, store, value, values};
 use gossip_sidecar::NewsAgreement::{self, Agreed, Declined};
 use gossip_sidecar::news::{Batch, Branch, Delivery, MAX_NEWS_RECORD_BYTES, Outbox};
 use gossip_sidecar::{FULL_PIECE_BYTES, Message, Store, Version};
+use std::net::SocketAddr;
 
-const FORWARDER: u32 = 8;
-const LEAF: u32 = 1;
-const NEW_FORWARDER: u32 = 9;
-const BRANCHES: [Branch<u32>; 2] =
+const FORWARDER: SocketAddr = to_address(8);
+const LEAF: SocketAddr = to_address(1);
+const NEW_FORWARDER: SocketAddr = to_address(9);
+const BRANCHES: [Branch; 2] =
     [Branch { peer: FORWARDER, level: 4, height: 3 }, Branch { peer: LEAF, level: 1, height: 0 }];
 
 /// The length of the store's list of recent updates.
@@ -20,7 +22,7 @@ const KEPT_UPDATES: usize = 4_096;
 
 struct Sender {
     store: Store,
-    outbox: Outbox<u32>,
+    outbox: Outbox,
     now_ms: u64,
 }
 
@@ -35,12 +37,12 @@ impl Sender {
         let _ = self.store.put(key, vec![b'x'; bytes], None, WALL_MS);
     }
 
-    fn peers_with_news(&mut self) -> Vec<u32> {
+    fn peers_with_news(&mut self) -> Vec<SocketAddr> {
         self.outbox.poll_peers_with_news(&self.store, self.now_ms)
     }
 
     /// The messages of the next batch. A record is shown by its key.
-    fn batch(&mut self, peer: u32) -> Vec<String> {
+    fn batch(&mut self, peer: SocketAddr) -> Vec<String> {
         self.peers_with_news();
         let mut batch = Batch::default();
         self.outbox.write_batch(peer, &self.store, self.now_ms, &mut batch);
@@ -54,13 +56,13 @@ impl Sender {
     }
 
     /// The peers that have come to need an exchange since the last call.
-    fn newly_unserved(&mut self) -> Vec<u32> {
+    fn newly_unserved(&mut self) -> Vec<SocketAddr> {
         self.peers_with_news();
         self.outbox.take_unserved().collect()
     }
 
     /// Runs an exchange that ends as given. Returns the height that the peer was asked to repair.
-    fn exchange(&mut self, peer: u32, delivery: Delivery, news: NewsAgreement) -> u8 {
+    fn exchange(&mut self, peer: SocketAddr, delivery: Delivery, news: NewsAgreement) -> u8 {
         self.peers_with_news();
         let height = self.outbox.note_exchange_begun(peer);
         self.outbox.lend_link(peer);
@@ -211,7 +213,7 @@ fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_forwarder() {
 
 #[test]
 fn what_was_not_acknowledged_is_sent_again_on_a_new_link_or_to_a_new_forwarder() {
-    let losses: [fn(&mut Outbox<u32>); 3] = [
+    let losses: [fn(&mut Outbox); 3] = [
         |outbox| outbox.note_lost_link(FORWARDER),
         |outbox| outbox.lend_link(FORWARDER),
         |outbox| outbox.set_branches(vec![Branch { peer: NEW_FORWARDER, ..BRANCHES[0] }]),

@@ -1,23 +1,28 @@
 //! The tree brings a write to every node exactly once, whatever the addresses.
 
-use gossip_sidecar::news::{Address, Branch, branches, connections_to_keep};
+use crate::simulator::addresses::{to_address, to_addresses, to_number};
+use gossip_sidecar::news::{Branch, branches, connections_to_keep};
 use std::net::SocketAddr;
 
 /// One step of a write: who sends it to whom, and after how many steps.
-struct Hop<P> {
-    from: P,
-    to: P,
+struct Hop {
+    from: SocketAddr,
+    to: SocketAddr,
     depth: u32,
 }
 
 /// Follows a write through the tree. Nodes that `may_forward` can be asked to pass it on.
-fn spread<P: Address>(writer: P, nodes: &[P], may_forward: &dyn Fn(&P) -> bool) -> Vec<Hop<P>> {
+fn spread(
+    writer: SocketAddr,
+    nodes: &[SocketAddr],
+    may_forward: &dyn Fn(&SocketAddr) -> bool,
+) -> Vec<Hop> {
     let mut hops = Vec::new();
     let all_levels = u8::MAX;
     let mut pending = vec![(writer, all_levels, 0)];
 
     while let Some((from, height, depth)) = pending.pop() {
-        let peers: Vec<P> = nodes.iter().copied().filter(|node| *node != from).collect();
+        let peers: Vec<SocketAddr> = nodes.iter().copied().filter(|node| *node != from).collect();
         for branch in
             branches(from, &peers, may_forward).iter().filter(|branch| branch.level <= height)
         {
@@ -32,8 +37,8 @@ fn spread<P: Address>(writer: P, nodes: &[P], may_forward: &dyn Fn(&P) -> bool) 
 }
 
 #[track_caller]
-fn assert_all_reached_once<P: Address + std::fmt::Debug>(writer: P, nodes: &[P], hops: &[Hop<P>]) {
-    let mut reached: Vec<P> = hops.iter().map(|hop| hop.to).chain([writer]).collect();
+fn assert_all_reached_once(writer: SocketAddr, nodes: &[SocketAddr], hops: &[Hop]) {
+    let mut reached: Vec<SocketAddr> = hops.iter().map(|hop| hop.to).chain([writer]).collect();
     reached.sort_unstable();
     assert_eq!(reached, nodes);
 }
@@ -46,7 +51,7 @@ fn address(text: &str) -> SocketAddr {
 fn up_to_sixteen_peers_are_reached_by_the_writer_itself() {
     let depth = |node_count: u32| {
         let nodes: Vec<u32> = (0..node_count).collect();
-        spread(0, &nodes, &|_| true).iter().map(|hop| hop.depth).max()
+        spread(to_address(0), &to_addresses(&nodes), &|_| true).iter().map(|hop| hop.depth).max()
     };
 
     assert_eq!(depth(1), None);
@@ -60,9 +65,9 @@ fn everybody_is_reached_once_in_log2_n_steps() {
     for count in 1..=130_u32 {
         let nodes: Vec<u32> = (0..count).collect();
         for writer in [0, count / 2, count - 1] {
-            let hops = spread(writer, &nodes, &|_| true);
+            let hops = spread(to_address(writer), &to_addresses(&nodes), &|_| true);
 
-            assert_all_reached_once(writer, &nodes, &hops);
+            assert_all_reached_once(to_address(writer), &to_addresses(&nodes), &hops);
             assert!(hops.iter().all(|hop| hop.depth <= count.next_power_of_two().ilog2()));
         }
     }
@@ -105,22 +110,28 @@ fn a_peer_that_cannot_forward_is_reached_and_passes_nothing_on() {
     let patterns: [fn(&u32) -> bool; 3] = [|node| node % 3 == 0, |node| *node < 32, |_| false];
 
     for may_forward in patterns {
-        let hops = spread(0, &nodes, &may_forward);
+        let hops =
+            spread(to_address(0), &to_addresses(&nodes), &|&node| may_forward(&to_number(node)));
 
-        assert_all_reached_once(0, &nodes, &hops);
-        assert!(hops.iter().all(|hop| hop.from == 0 || may_forward(&hop.from)));
+        assert_all_reached_once(to_address(0), &to_addresses(&nodes), &hops);
+        assert!(
+            hops.iter().all(|hop| hop.from == to_address(0) || may_forward(&to_number(hop.from)))
+        );
     }
 }
 
 #[test]
 fn the_nearest_peer_of_a_level_is_its_forwarder_so_that_all_share_the_work() {
     let peers: Vec<u32> = (0..32).filter(|&node| node != 5).collect();
-    let forwarders: Vec<u32> =
-        branches(5, &peers, &|_| true).iter().map(|branch| branch.peer).collect();
+    let forwarders: Vec<u32> = branches(to_address(5), &to_addresses(&peers), &|_| true)
+        .iter()
+        .map(|branch| to_number(branch.peer))
+        .collect();
     assert_eq!(forwarders, [21, 13, 1, 7, 4]);
 
-    let Branch { peer, level, height } = branches(5, &peers, &|&peer| peer != 21)[0];
-    assert_eq!(peer, 20);
+    let Branch { peer, level, height } =
+        branches(to_address(5), &to_addresses(&peers), &|&peer| peer != to_address(21))[0];
+    assert_eq!(peer, to_address(20));
     assert_eq!(height, level - 1);
 }
 

@@ -2,6 +2,7 @@
 
 use super::serving_pods::{DRAIN_US, MINUTE_US};
 use super::{HOUR_MS, SECOND_US};
+use crate::simulator::addresses::{address_of, to_address};
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
 use gossip_sidecar::{CLOCK_WARNING_MS, ClockFault, MAX_CLOCK_LEAD_MS};
@@ -223,10 +224,10 @@ fn the_first_answer_without_a_visitor_that_has_drained_ends_its_vote() {
 
     // A guest does not keep the pod from being alone.
     let guest = simulator.visit(Role::Guest);
-    let is_listed = |simulator: &Simulator| simulator.nodes[0].has_member(visitor as u32);
+    let is_listed = |simulator: &Simulator| simulator.nodes[0].has_member(address_of(visitor));
     simulator.run_while(simulator.now_us() + UNTIL_ALONE_US, is_listed);
     simulator.run_for(10 * SECOND_US);
-    assert!(simulator.nodes[0].has_member(guest as u32));
+    assert!(simulator.nodes[0].has_member(address_of(guest)));
     assert_eq!(error_ms(&simulator, 0), 0);
 }
 
@@ -253,7 +254,7 @@ fn a_visitor_that_is_killed_keeps_its_vote_only_while_it_is_listed() {
     simulator.run_for(UNTIL_ALONE_US);
     assert!(error_ms(&simulator, 0) > HOUR_MS && simulator.clock_fault(0).is_some());
 
-    simulator.nodes[0].cached_answer = Some(vec![0]);
+    simulator.nodes[0].cached_answer = Some(vec![to_address(0)]);
     simulator.run_for(UNTIL_ALONE_US);
     assert_eq!((error_ms(&simulator, 0), simulator.clock_fault(0)), (0, None));
 }
@@ -268,7 +269,9 @@ fn the_clock_of_a_guest_has_no_vote() {
     simulator.put(guest, "result", b"value");
     simulator.put_for(0, "code", b"value", Some(1_000));
     simulator.run_for(5 * SECOND_US);
-    assert!(simulator.nodes[0].has_member(guest as u32) && simulator.nodes[0].has_value("result"));
+    assert!(
+        simulator.nodes[0].has_member(address_of(guest)) && simulator.nodes[0].has_value("result")
+    );
 
     assert_eq!((error_ms(&simulator, 0), simulator.clock_fault(0)), (0, None));
     assert!(!simulator.nodes[0].has_value("code"), "the pod waits for the guest's clock");
@@ -438,9 +441,10 @@ fn one_wrong_dns_answer_does_not_make_a_pod_that_is_cut_off_forget_clocks() {
     simulator.jump_clock(0, TWO_HOURS_MS);
     simulator.run_for(UNTIL_ALONE_US);
 
-    simulator.nodes[0].cached_answer = Some(vec![0]);
-    simulator.run_while(simulator.now_us() + MINUTE_US, |it| it.nodes[0].has_member(peer));
-    assert!(!simulator.nodes[0].has_member(peer));
+    simulator.nodes[0].cached_answer = Some(vec![to_address(0)]);
+    simulator
+        .run_while(simulator.now_us() + MINUTE_US, |it| it.nodes[0].has_member(to_address(peer)));
+    assert!(!simulator.nodes[0].has_member(to_address(peer)));
 
     simulator.nodes[0].cached_answer = None;
     simulator.run_for(UNTIL_ALONE_US);

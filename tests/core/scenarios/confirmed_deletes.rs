@@ -185,7 +185,7 @@ fn a_write_that_follows_the_deletion_survives_the_wait() {
 #[test]
 fn of_several_keys_each_is_deleted_only_once() {
     let mut store = Store::new(1, 1, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: HOUR_MS });
-    let members = Members::<u32>::default();
+    let members = Members::default();
     let keys = ["present", "late"].map(String::from);
     let mut deletion = Deletion::new(&keys, AtLeast(1), &members);
 

@@ -1,6 +1,7 @@
 //! How fast a write reaches everyone, and at what cost, held to budgets.
 
 use super::SECOND_US;
+use crate::simulator::addresses::to_address;
 use crate::simulator::{Settings, Simulator, View};
 
 /// What one write took and cost.
@@ -103,7 +104,7 @@ fn shuffled_answers_of_48_addresses_add_up_to_all() {
     let settings = Settings { view: View::Drawn(48), ..hundred_nodes() };
     let cost = slowest(&settings, 30, |simulator| {
         for node in &simulator.nodes {
-            assert_eq!((0..100).filter(|&peer| node.lists(peer)).count(), 99);
+            assert_eq!((0..100).filter(|&peer| node.lists(to_address(peer))).count(), 99);
         }
 
         // The first write came before the answers had added up, and opened another tree's links.

@@ -2,6 +2,7 @@
 
 use super::SECOND_US;
 use super::serving_pods::{CACHE_US, DRAIN_US, MINUTE_US, serving, settings, time_to_ready_us};
+use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::disks::Disk;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Role, Settings, Simulator};
@@ -194,7 +195,7 @@ fn a_failing_second_service_holds_nobody_back_once_all_pods_have_answered() {
 fn a_pod_that_the_second_service_listed_last_still_holds_back() {
     let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
     let pod = simulator.join();
-    simulator.nodes[pod].cached_answer = Some(vec![pod as u32]);
+    simulator.nodes[pod].cached_answer = Some(vec![address_of(pod)]);
     simulator.partition(&[pod]);
     simulator.run_for(SECOND_US);
 
@@ -264,7 +265,9 @@ fn a_job_that_reaches_only_the_new_pod_does_not_end_its_wait_for_the_old_one() {
         simulator.partition(&[0]);
         simulator.run_for(CACHE_US + MINUTE_US);
 
-        assert!(simulator.nodes[job].is_ready() && simulator.nodes[pod].has_member(job as u32));
+        assert!(
+            simulator.nodes[job].is_ready() && simulator.nodes[pod].has_member(address_of(job))
+        );
         assert!(!simulator.nodes[pod].is_ready(), "{role:?}");
     }
 }
@@ -280,7 +283,8 @@ fn a_pod_that_waits_for_the_map_keeps_a_newer_one_from_claiming_that_there_is_no
         // The cache on the first pod's machine may still list the old pod, which the second never
         // sees.
         let stale = vec![0, first as u32];
-        simulator.nodes[first].cached_answer = (!is_first_told_first).then_some(stale);
+        simulator.nodes[first].cached_answer =
+            (!is_first_told_first).then_some(to_addresses(&stale));
         simulator.drain(0, DRAIN_US);
         simulator.run_for(DRAIN_US + SECOND_US / 2);
 
@@ -322,7 +326,7 @@ fn a_pod_that_is_deleted_behind_an_outdated_answer_is_missed() {
             simulator.run_for(MINUTE_US);
         }
 
-        simulator.nodes[pod].cached_answer = Some(vec![0]);
+        simulator.nodes[pod].cached_answer = Some(vec![to_address(0)]);
         simulator.run_for(MINUTE_US);
         assert!(simulator.nodes[pod].is_ready() && simulator.nodes[pod].is_omitted_by_dns());
         simulator.drain(0, DRAIN_US);
@@ -385,7 +389,7 @@ fn a_group_whose_first_pod_never_ran_does_not_say_that_it_has_lost_the_map() {
         simulator.run_for(MINUTE_US);
         assert_eq!(shortfalls(&simulator), [Some(Shortfall::Undecided)]);
 
-        simulator.nodes[pod].cached_answer = Some(vec![pod as u32]);
+        simulator.nodes[pod].cached_answer = Some(vec![address_of(pod)]);
         simulator.run_for(2 * MINUTE_US);
         assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod)]);
         assert_eq!(shortfalls(&simulator), [Some(Shortfall::Unknown)]);

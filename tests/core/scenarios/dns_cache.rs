@@ -2,6 +2,7 @@
 //! meet through a reused address.
 
 use super::{SECOND_US, Tally, add_counts, swarm, swarm_from_env};
+use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
@@ -212,7 +213,7 @@ fn pods_that_met_by_a_fresh_answer_stay_in_touch_when_an_old_one_follows() {
     let second = workload.start_pod();
     workload.run_for(3 * CACHE_US);
 
-    workload.simulator.poison_dns_cache(&[0]);
+    workload.simulator.poison_dns_cache(&to_addresses(&[0]));
     workload.run_for(CACHE_US);
     assert!(workload.simulator.nodes[first].is_omitted_by_dns());
     assert!(workload.simulator.nodes[second].is_omitted_by_dns());
@@ -232,7 +233,7 @@ fn an_old_pod_knows_that_dns_lacks_a_new_pod_but_misses_no_guest() {
 
     let new = workload.start_pod();
     workload.run_for(STEP_US);
-    assert_eq!(workload.simulator.unlisted_newcomer(0), Some(new as u32));
+    assert_eq!(workload.simulator.unlisted_newcomer(0), Some(address_of(new)));
 
     // Look-ups are 10 s apart.
     workload.run_for(CACHE_US + 10 * SECOND_US);
@@ -261,7 +262,7 @@ fn a_pod_that_dns_never_lists_is_ready_in_time_but_may_lack_keys_until_the_cache
         for node in 0..3 {
             simulator.kill(node);
         }
-        simulator.poison_dns_cache(&[0, 1, 2]);
+        simulator.poison_dns_cache(&to_addresses(&[0, 1, 2]));
         let pod = simulator.join();
 
         simulator.run_for(SECOND_US / 2);
@@ -318,10 +319,13 @@ fn a_reused_address_does_not_join_two_groups_for_good() {
 fn a_group_that_dns_lists_rightly_calls_no_stranger() {
     let (mut simulator, reused) = with_a_reused_address(3);
     simulator.run_for(10 * SECOND_US);
-    assert!(simulator.nodes[reused].has_member(3), "it has not found its own group");
+    assert!(simulator.nodes[reused].has_member(to_address(3)), "it has not found its own group");
 
     for _ in 0..100 {
-        assert!(!simulator.nodes[3].has_member(0), "node 3 has learned of the other group");
+        assert!(
+            !simulator.nodes[3].has_member(to_address(0)),
+            "node 3 has learned of the other group"
+        );
         simulator.run_for(SECOND_US);
     }
 }
@@ -332,7 +336,7 @@ fn an_unlisted_pod_is_a_replica_only_in_the_place_of_a_listed_one() {
     let writer = workload.start_pod();
     let unlisted = workload.start_pod();
     workload.run_for(SECOND_US);
-    assert!(workload.simulator.nodes[writer].has_member(unlisted as u32));
+    assert!(workload.simulator.nodes[writer].has_member(address_of(unlisted)));
 
     workload.simulator.halt(0, 10 * SECOND_US);
     let key = workload.write(writer);
@@ -367,10 +371,11 @@ fn a_pod_that_leaves_has_introduced_two_new_ones_whose_caches_each_list_them() {
 
         // Each machine has a cache of its own.
         let new = workload.simulator.join();
-        workload.simulator.nodes[new].cached_answer = Some(vec![old as u32, new as u32]);
+        workload.simulator.nodes[new].cached_answer = Some(vec![address_of(old), address_of(new)]);
         workload.pause();
 
-        workload.simulator.nodes[reused].cached_answer = Some(vec![reused as u32, old as u32]);
+        workload.simulator.nodes[reused].cached_answer =
+            Some(vec![address_of(reused), address_of(old)]);
         workload.simulator.restart(reused, 0);
         workload.pause();
 

@@ -2,6 +2,7 @@
 //! and no sooner or later because of a guest.
 
 use super::{HOUR_MS, SECOND_US};
+use crate::simulator::addresses::{address_of, to_address};
 use crate::simulator::{Role, Settings, Simulator};
 
 const TOMBSTONE_TTL_US: u64 = 12 * SECOND_US;
@@ -24,9 +25,9 @@ fn cut_off_with_a_deletion() -> Simulator {
 fn a_dns_answer_without_the_only_peer_loses_no_deletion() {
     for does_dns_fail_next in [false, true] {
         let mut group = cut_off_with_a_deletion();
-        group.nodes[0].cached_answer = Some(vec![0]);
+        group.nodes[0].cached_answer = Some(vec![to_address(0)]);
         group.run_for(40 * SECOND_US);
-        assert!(!group.nodes[0].has_member(1), "the wrong answer has had no effect");
+        assert!(!group.nodes[0].has_member(to_address(1)), "the wrong answer has had no effect");
 
         if does_dns_fail_next {
             group.nodes[0].look_ups_fail = true;
@@ -95,7 +96,7 @@ fn nor_does_the_setting_of_a_guest_stand_in_for_a_silent_pod() {
     let silent = group.join();
     group.kill(silent);
     group.run_for(40 * SECOND_US);
-    assert!(group.nodes[0].has_member(silent as u32));
+    assert!(group.nodes[0].has_member(address_of(silent)));
 
     group.settings.tombstone_ttl_ms = HOUR_MS;
     group.visit(Role::Guest);

@@ -2,6 +2,7 @@
 //! Service, which lists the pods that Kubernetes takes for serving, tells the two apart.
 
 use super::{SECOND_US, Tally, draw_event, swarm, swarm_from_env};
+use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
@@ -266,7 +267,7 @@ fn replicas_ready_does_without_a_pod_that_has_drained_however_large_the_group() 
     for has_ready_service in [false, true] {
         let mut simulator = serving(Settings { nodes: 8, ..settings(1, has_ready_service) });
         simulator.freeze_serving_pods();
-        simulator.poison_dns_cache(&Vec::from_iter(0..8));
+        simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..8)));
         simulator.drain(7, DRAIN_US);
         simulator.run_for(SECOND_US);
         assert!(!simulator.nodes[7].is_up);
@@ -285,7 +286,7 @@ fn replicas_ready_in_a_new_pod_waits_for_a_serving_pod_that_it_has_never_met() {
         let mut simulator = serving(Settings { nodes: 2, ..settings(1, has_ready_service) });
         simulator.freeze_serving_pods();
         let pod = simulator.join();
-        simulator.nodes[pod].cached_answer = Some(first_service.to_vec());
+        simulator.nodes[pod].cached_answer = Some(to_addresses(first_service));
         simulator.partition(&[1]);
 
         time_to_ready_us(&mut simulator, pod, SECOND_US).expect("it reaches one pod");
@@ -330,7 +331,8 @@ fn replicas_ready_works_straight_after_pods_have_left_that_a_new_one_never_met()
         simulator.run_for(SECOND_US);
 
         let second = join_with_current_release(&mut simulator);
-        simulator.nodes[second].cached_answer = Some(vec![0, 1, 2, first as u32]);
+        simulator.nodes[second].cached_answer =
+            Some(vec![to_address(0), to_address(1), to_address(2), address_of(first)]);
         time_to_ready_us(&mut simulator, second, SECOND_US).expect("it reaches the first");
         for pod in [first, second] {
             assert!(is_confirmed(&mut simulator, pod, ReplicaCount::Ready), "seed {seed}: {pod}");
@@ -343,7 +345,7 @@ fn replicas_ready_works_straight_after_pods_have_left_that_a_new_one_never_met()
 fn replicas_ready_waits_for_a_new_pod_at_the_address_of_one_that_has_drained() {
     let mut simulator = serving(settings(1, true));
     simulator.freeze_serving_pods();
-    simulator.poison_dns_cache(&[0, 1, 2]);
+    simulator.poison_dns_cache(&to_addresses(&[0, 1, 2]));
     simulator.drain(2, DRAIN_US);
     simulator.run_for(SECOND_US);
     assert!(is_confirmed(&mut simulator, 0, ReplicaCount::Ready));
@@ -356,7 +358,7 @@ fn replicas_ready_waits_for_a_new_pod_at_the_address_of_one_that_has_drained() {
 fn the_last_pod_that_is_cut_off_from_another_new_one_confirms_nothing() {
     let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
     simulator.freeze_serving_pods();
-    simulator.poison_dns_cache(&[0]);
+    simulator.poison_dns_cache(&to_addresses(&[0]));
     let pods = [(); 2].map(|()| simulator.join());
     simulator.run_for(SECOND_US);
     simulator.drain(0, DRAIN_US);
@@ -374,7 +376,7 @@ fn a_guest_is_no_replica() {
         let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
         let job = simulator.visit(role);
         simulator.run_for(DRAIN_US);
-        assert!(simulator.nodes[job].has_map() && simulator.nodes[0].has_member(job as u32));
+        assert!(simulator.nodes[job].has_map() && simulator.nodes[0].has_member(address_of(job)));
 
         assert_eq!(is_confirmed(&mut simulator, 0, ReplicaCount::AtLeast(1)), is_replica);
         assert!(is_confirmed(&mut simulator, 0, ReplicaCount::Ready));
@@ -397,7 +399,7 @@ fn the_second_service_is_looked_up_as_often_as_the_first() {
 fn a_guest_that_knows_only_a_pod_that_has_left_confirms_nothing_but_is_found_by_its_successor() {
     for is_reachable in [false, true] {
         let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
-        simulator.poison_dns_cache(&[0]);
+        simulator.poison_dns_cache(&to_addresses(&[0]));
         let guest = simulator.visit(Role::Guest);
         simulator.run_for(DRAIN_US);
 

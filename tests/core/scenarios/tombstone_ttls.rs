@@ -1,6 +1,7 @@
 //! Pods that keep tombstones for different times, as in a roll-out that changes `TOMBSTONE_TTL`.
 
 use super::{HOUR_MS, MINUTE_MS, SECOND_US};
+use crate::simulator::addresses::to_address;
 use crate::simulator::{Settings, Simulator};
 use gossip_sidecar::USUAL_TOMBSTONE_TTL_MS;
 
@@ -90,7 +91,7 @@ fn a_pod_that_has_missed_a_drain_learns_of_it_from_a_peer() {
     simulator.partition(&[0]);
     simulator.drain(1, 5 * SECOND_US);
     simulator.run_for(20 * SECOND_US);
-    assert!(!simulator.nodes[0].has_member(1), "DNS has dropped the old pod");
+    assert!(!simulator.nodes[0].has_member(to_address(1)), "DNS has dropped the old pod");
 
     simulator.heal();
     simulator.run_for(30 * SECOND_US);

@@ -6,6 +6,7 @@
 
 use super::pod::Pod;
 use super::sorted;
+use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL_MS, store};
 use gossip_sidecar::news::Batch;
 use gossip_sidecar::{
@@ -51,13 +52,13 @@ impl Writer {
     }
 
     /// Sends news on the links that exist, and asks the scheduler what to do.
-    fn step(&mut self) -> Action<u32> {
+    fn step(&mut self) -> Action {
         self.pod.update_members();
         let now_ms = self.pod.now_ms;
         let outbox = &mut self.pod.outbox;
 
         for peer in outbox.poll_peers_with_news(&self.store, now_ms) {
-            if self.links.contains(&peer) {
+            if self.links.contains(&to_number(peer)) {
                 outbox.write_batch(peer, &self.store, now_ms, &mut Batch::default());
             } else {
                 outbox.note_missing_link(peer);
@@ -72,7 +73,7 @@ impl Writer {
         let mut peers = Vec::new();
         while let Action::Exchange { peer, .. } = self.step() {
             self.pod.outbox.lend_link(peer);
-            peers.push(peer);
+            peers.push(to_number(peer));
         }
         peers
     }
@@ -81,8 +82,8 @@ impl Writer {
     fn finish_calls(&mut self) -> Vec<u32> {
         let mut peers = Vec::new();
         while let Action::Exchange { peer, .. } = self.step() {
-            self.succeeds(peer);
-            peers.push(peer);
+            self.succeeds(to_number(peer));
+            peers.push(to_number(peer));
         }
         peers
     }
@@ -97,12 +98,12 @@ impl Writer {
     fn acknowledge(&mut self, peers: &[u32]) {
         let end = self.store.recent_updates.end();
         for &peer in peers {
-            self.pod.outbox.note_ack(peer, end, self.pod.now_ms);
+            self.pod.outbox.note_ack(to_address(peer), end, self.pod.now_ms);
         }
     }
 
     fn sends_news_to(&self, peer: u32) -> bool {
-        self.pod.outbox.has_branch(peer)
+        self.pod.outbox.has_branch(to_address(peer))
     }
 }
 
@@ -247,7 +248,7 @@ fn a_busy_leaf_is_tried_until_it_has_the_news() {
     for now_ms in (1..200).step_by(20) {
         assert_eq!(writer.calls_at(now_ms), [1]);
 
-        writer.pod.handle(Event::Ended(1, Ok(Outcome::Busy)));
+        writer.pod.handle(Event::Ended(to_address(1), Ok(Outcome::Busy)));
         assert_eq!(writer.step(), Action::WaitUntil(now_ms + 20));
     }
 }
@@ -289,7 +290,10 @@ fn a_repair_is_handed_to_the_forwarders_below() {
 
     let expected = [(4, 16 + 2), (2, 16 + 1), (1, 0)];
     for (peer, height) in expected {
-        assert_eq!(writer.step(), Action::Exchange { peer, kind: ExchangeKind::Push { height } });
+        assert_eq!(
+            writer.step(),
+            Action::Exchange { peer: to_address(peer), kind: ExchangeKind::Push { height } }
+        );
     }
     assert!(writer.calls_at(0).is_empty());
 }

@@ -2,6 +2,7 @@
 
 use super::OWN;
 use super::pod::Pod;
+use crate::simulator::addresses::{to_address, to_addresses};
 use gossip_sidecar::Resolution::{
     self, Complete, Foreign, NotYet, Truncated, Unconfirmed, Unknown,
 };
@@ -14,37 +15,37 @@ use gossip_sidecar::{
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
 
 /// The members of a pod after one look-up of each of its names.
-fn members_after(answers: &[Resolution<u32>]) -> Members<u32> {
+fn members_after(answers: &[Resolution]) -> Members {
     let mut members =
         Members::new(Discovery::new(&vec![NameKind::Dns; answers.len()], 1_000, Environment::Pod));
-    members.add_own_address(OWN);
+    members.add_own_address(to_address(OWN));
     for (name, answer) in answers.iter().enumerate() {
         members.record_look_up(name, answer.clone(), 0);
     }
     members
 }
 
-fn pod_after(answer: Resolution<u32>) -> Pod {
+fn pod_after(answer: Resolution) -> Pod {
     Pod { members: members_after(&[answer]), ..Pod::new(1_000, 1) }
 }
 
 /// The process `node` confirms revision 1 at address 1.
-fn confirm(members: &mut Members<u32>, node: u32) {
+fn confirm(members: &mut Members, node: u32) {
     let summary =
         Summary { peer: Some(node), is_confirmed_by_peer: true, revision: 1, ..Summary::default() };
-    members.record_exchange(Some(1), &summary, 0);
+    members.record_exchange(Some(to_address(1)), &summary, 0);
 }
 
 #[test]
 fn only_an_answer_with_our_address_and_no_other_means_alone() {
     for (answers, is_alone, may_have_peers) in [
-        (vec![Complete(vec![OWN])], true, false),
-        (vec![Complete(vec![OWN]), NotYet], true, false),
+        (vec![Complete(to_addresses(&[OWN]))], true, false),
+        (vec![Complete(to_addresses(&[OWN])), NotYet], true, false),
         (vec![NotYet], false, true),
-        (vec![Foreign(vec![1])], false, true),
+        (vec![Foreign(vec![to_address(1)])], false, true),
         (vec![Unknown], false, true),
-        (vec![Complete(vec![OWN]), Unknown], false, true),
-        (vec![Complete(vec![OWN, 1])], false, true),
+        (vec![Complete(to_addresses(&[OWN])), Unknown], false, true),
+        (vec![Complete(to_addresses(&[OWN, 1]))], false, true),
     ] {
         let mut members = members_after(&answers);
         let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
@@ -69,7 +70,9 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
 
 #[test]
 fn a_truncated_answer_does_not_tell_who_all_are() {
-    for (answer, is_all) in [(Complete(vec![OWN, 1]), true), (Truncated(vec![OWN, 1]), false)] {
+    for (answer, is_all) in
+        [(Complete(to_addresses(&[OWN, 1])), true), (Truncated(to_addresses(&[OWN, 1])), false)]
+    {
         let mut members = members_after(&[answer]);
         confirm(&mut members, 7);
         assert_eq!(Holders::of(&members, 1).count(2), 1);
@@ -79,7 +82,7 @@ fn a_truncated_answer_does_not_tell_who_all_are() {
 
 #[test]
 fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate_limit() {
-    let mut pod = pod_after(Complete(vec![OWN, 1]));
+    let mut pod = pod_after(Complete(to_addresses(&[OWN, 1])));
 
     // Each row: a look-up, a later event, and when the next look-up is then due.
     type Happening = fn(&mut Pod);
@@ -94,7 +97,8 @@ fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate
         (36_000, |pod| pod.is_called_by(2), 38_000, 46_000),
     ];
     for (looked_up_ms, happen, event_ms, due_ms) in rows {
-        let has_changed = pod.members.record_look_up(0, Complete(vec![1, OWN]), looked_up_ms);
+        let has_changed =
+            pod.members.record_look_up(0, Complete(to_addresses(&[1, OWN])), looked_up_ms);
         assert!(!has_changed);
 
         pod.now_ms = event_ms;
@@ -105,45 +109,53 @@ fn a_failure_or_a_new_unlisted_caller_brings_the_look_up_forward_within_the_rate
 
 #[test]
 fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering() {
-    let mut members = members_after(&[Complete(vec![1])]);
+    let mut members = members_after(&[Complete(to_addresses(&[1]))]);
 
     // A pod that restarts now and then is not a load balancer.
     for restart in 0..6 {
         assert!(members.load_balanced().is_none());
 
         confirm(&mut members, restart);
-        assert!(!Holders::of(&members, 1).suffice(All, 0) && !members.may_reuse_connection(1));
+        assert!(
+            !Holders::of(&members, 1).suffice(All, 0)
+                && !members.may_reuse_connection(to_address(1))
+        );
 
         for _ in 0..8 {
             confirm(&mut members, restart);
         }
-        assert!(Holders::of(&members, 1).suffice(All, 0) && members.may_reuse_connection(1));
+        assert!(
+            Holders::of(&members, 1).suffice(All, 0) && members.may_reuse_connection(to_address(1))
+        );
     }
 
     // Two pods that take turns are behind one.
     for turn in 0..20 {
         confirm(&mut members, 10 + turn % 2);
-        assert!(!Holders::of(&members, 1).suffice(All, 0) && !members.may_reuse_connection(1));
+        assert!(
+            !Holders::of(&members, 1).suffice(All, 0)
+                && !members.may_reuse_connection(to_address(1))
+        );
     }
-    assert_eq!(members.load_balanced(), Some(1));
+    assert_eq!(members.load_balanced(), Some(to_address(1)));
 }
 
 #[test]
 fn an_old_answer_does_not_tell_who_all_are() {
-    let mut members = members_after(&[Complete(vec![OWN, 1])]);
+    let mut members = members_after(&[Complete(to_addresses(&[OWN, 1]))]);
     confirm(&mut members, 7);
-    members.record_look_up(0, Complete(vec![OWN, 1]), 200);
+    members.record_look_up(0, Complete(to_addresses(&[OWN, 1])), 200);
     assert!(!Holders::of(&members, 1).suffice(All, 5_000));
 
-    members.record_look_up(0, Complete(vec![OWN, 1]), 5_000);
+    members.record_look_up(0, Complete(to_addresses(&[OWN, 1])), 5_000);
     assert!(Holders::of(&members, 1).suffice(All, 5_000));
 }
 
 #[test]
 fn look_ups_slow_down_at_rest_only_if_nothing_is_degraded() {
     for (answer, caller, pause_ms) in [
-        (Complete(vec![OWN]), None, 30_000),
-        (Complete(vec![OWN]), Some(2), 10_000),
+        (Complete(to_addresses(&[OWN])), None, 30_000),
+        (Complete(to_addresses(&[OWN])), Some(2), 10_000),
         (NotYet, None, 10_000),
         (Unknown, None, 10_000),
     ] {
@@ -172,10 +184,10 @@ fn a_slow_snapshot_does_not_use_up_the_wait_for_a_denied_name() {
 fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
     for (answer, wait_ms) in [
         (NotYet, 28_000),
-        (Complete(vec![1]), 28_000),
-        (Complete(vec![OWN, 1]), 10_000),
-        (Truncated(vec![1]), 10_000),
-        (Foreign(vec![1]), 10_000),
+        (Complete(to_addresses(&[1])), 28_000),
+        (Complete(to_addresses(&[OWN, 1])), 10_000),
+        (Truncated(to_addresses(&[1])), 10_000),
+        (Foreign(vec![to_address(1)]), 10_000),
         (Unknown, 10_000),
     ] {
         let members = members_after(std::slice::from_ref(&answer));
@@ -191,7 +203,7 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
         [(NameKind::Literal, Environment::Pod), (NameKind::Dns, Environment::Standalone)]
     {
         let mut members = Members::new(Discovery::new(&[name], 1_000, environment));
-        members.record_look_up(0, Complete(vec![1]), 0);
+        members.record_look_up(0, Complete(to_addresses(&[1])), 0);
         assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 10_000);
     }
 }
@@ -204,7 +216,7 @@ fn an_unconfirmed_denial_prolongs_the_wait_but_is_no_answer() {
     assert!(!members.discovery.is_answered());
 }
 
-fn time_to_ready_ms(members: &Members<u32>, timeout: ReadyTimeout) -> u64 {
+fn time_to_ready_ms(members: &Members, timeout: ReadyTimeout) -> u64 {
     let mut life = Lifecycle::new(timeout);
     let is_ready_at = |&uptime_ms: &u64| life.poll_readiness(members, uptime_ms).is_some();
     (0..60_000).step_by(200).find(is_ready_at).expect("time always ends the wait")
@@ -213,7 +225,7 @@ fn time_to_ready_ms(members: &Members<u32>, timeout: ReadyTimeout) -> u64 {
 #[test]
 fn silent_dns_holds_a_pod_back_unless_it_has_restored_the_map_or_its_timeout_is_set() {
     let discovery = Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod);
-    let members = Members::<u32>::new(discovery.with_ready_names(&[NameKind::Dns]));
+    let members = Members::new(discovery.with_ready_names(&[NameKind::Dns]));
 
     for (timeout, loaded, wait_ms) in [
         (DEFAULT_TIMEOUT, Loaded::Nothing, 900_000),

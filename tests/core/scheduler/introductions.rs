@@ -2,6 +2,7 @@
 
 use super::pod::Pod;
 use super::{OWN, idle_pod};
+use crate::simulator::addresses::{to_address, to_numbers};
 use gossip_sidecar::{Action, Summary};
 
 impl Pod {
@@ -17,7 +18,7 @@ impl Pod {
 
     /// The addresses that the pod names to a peer that asks.
     fn names(&self) -> Vec<u32> {
-        self.members.introductions(self.now_ms).collect()
+        to_numbers(self.members.introductions(self.now_ms))
     }
 }
 
@@ -41,12 +42,12 @@ fn a_caller_that_is_no_new_pod_is_contacted_and_named_only_once_the_listed_peers
 #[test]
 fn a_new_pod_is_contacted_and_named_at_once_whatever_a_call_to_the_former_pod_shows() {
     let mut pod = Pod::listing(&[OWN, 1]);
-    assert!(matches!(pod.next(0), Action::Exchange { peer: 1, .. }));
+    assert!(matches!(pod.next(0), Action::Exchange { peer, .. } if peer == to_address(1)));
 
     for address in [1, 7] {
         let summary =
             Summary { peer: Some(address), peer_asks_for_addresses: true, ..Summary::default() };
-        pod.members.record_caller(address, &summary, 100);
+        pod.members.record_caller(to_address(address), &summary, 100);
     }
     pod.now_ms = 500;
     pod.fails(1);
@@ -63,7 +64,7 @@ fn a_new_pod_is_contacted_and_named_at_once_whatever_a_call_to_the_former_pod_sh
 fn an_address_from_dns_or_from_a_peer_is_passed_on_only_after_a_call_of_our_own() {
     let mut pod = Pod::listing(&[1]);
     for address in [OWN, 1, 7] {
-        pod.members.introduce(address, 0);
+        pod.members.introduce(to_address(address), 0);
     }
     assert_eq!(pod.peers(), [1, 7]);
     assert!(pod.names().is_empty());
@@ -76,14 +77,14 @@ fn an_address_from_dns_or_from_a_peer_is_passed_on_only_after_a_call_of_our_own(
 #[test]
 fn a_pod_that_has_yet_to_join_contacts_named_pods_even_if_its_dns_answer_seems_right() {
     let mut pod = Pod::listing(&[OWN, 1]);
-    pod.members.introduce(7, 0);
+    pod.members.introduce(to_address(7), 0);
     assert_eq!(pod.peers(), [1, 7]);
 }
 
 #[test]
 fn a_node_that_is_not_joining_keeps_named_pods_for_its_drain() {
     let mut pod = idle_pod(1);
-    pod.members.introduce(7, 0);
+    pod.members.introduce(to_address(7), 0);
     assert_eq!(pod.peers(), [1]);
 
     pod.members.drain();
@@ -144,7 +145,7 @@ fn an_untried_address_from_before_our_start_is_forgotten_with_the_answer_that_li
 #[test]
 fn a_pod_that_has_drained_and_left_dns_is_not_kept_for_having_met_us_in_a_join() {
     let mut pod = Pod::listing(&[OWN, 1, 7]);
-    pod.members.introduce(7, 0);
+    pod.members.introduce(to_address(7), 0);
     pod.succeeds_with(7, Summary { peer_is_draining: true, ..Summary::default() });
 
     pod.look_up(&[OWN, 1]);
@@ -154,14 +155,14 @@ fn a_pod_that_has_drained_and_left_dns_is_not_kept_for_having_met_us_in_a_join()
 #[test]
 fn an_unlisted_address_is_dropped_after_one_failure_or_after_three_if_it_has_responded() {
     let mut pod = Pod::listing(&[1]);
-    pod.members.introduce(7, 0);
-    pod.members.introduce(8, 0);
+    pod.members.introduce(to_address(7), 0);
+    pod.members.introduce(to_address(8), 0);
     pod.reaches(8);
 
     for peers in [&[1, 8][..], &[1, 8], &[1]] {
         pod.fails_to_reach(7);
         pod.fails_to_reach(8);
-        pod.members.introduce(7, 0);
+        pod.members.introduce(to_address(7), 0);
         assert_eq!(pod.peers(), peers);
     }
 }

@@ -2,12 +2,13 @@
 //!
 //! In these tests, addresses are numbered from 1 and the node ids of processes from 7.
 
+use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::{Completeness, Failure, Holders, Members, Summary};
 
-fn listing(addresses: &[u16]) -> Members<u16> {
+fn listing(addresses: &[u32]) -> Members {
     let mut members = Members::default();
-    members.set_listed(addresses, 0);
+    members.set_listed(&to_addresses(addresses), 0);
     members
 }
 
@@ -33,27 +34,27 @@ fn starting(node: u32) -> Summary {
 }
 
 /// We call an address, and the exchange succeeds.
-fn call(members: &mut Members<u16>, address: u16, summary: Summary) {
-    members.record_exchange(Some(address), &summary, 0);
+fn call(members: &mut Members, address: u32, summary: Summary) {
+    members.record_exchange(Some(to_address(address)), &summary, 0);
 }
 
 /// A peer calls us, and the exchange succeeds.
-fn be_called(members: &mut Members<u16>, summary: Summary) {
+fn be_called(members: &mut Members, summary: Summary) {
     members.record_exchange(None, &summary, 0);
 }
 
 /// We call an address, and the call fails.
-fn fail(members: &mut Members<u16>, address: u16) {
-    members.record_failed_exchange(address, Failure::default(), 0);
+fn fail(members: &mut Members, address: u32) {
+    members.record_failed_exchange(to_address(address), Failure::default(), 0);
 }
 
 /// How many nodes count as holders of a revision, for a write that wants two.
-fn holders(members: &Members<u16>, revision: u64) -> usize {
+fn holders(members: &Members, revision: u64) -> usize {
     Holders::of(members, revision).count(2)
 }
 
 /// Makes these calls twice over, since a holder has to respond again after any newcomer.
-fn after_calls(mut members: Members<u16>, exchanges: &[(u16, Summary)]) -> Members<u16> {
+fn after_calls(mut members: Members, exchanges: &[(u32, Summary)]) -> Members {
     for &(address, summary) in exchanges.iter().chain(exchanges) {
         call(&mut members, address, summary);
     }
@@ -89,16 +90,15 @@ fn one_process_counts_once_at_several_addresses() {
 fn who_lacks_a_write_is_named() {
     let mut members =
         after_calls(listing(&[1, 2, 3]), &[(1, confirming(7, 5)), (2, confirming(8, 4))]);
-    let lacking = |members: &Members<u16>, revision| {
-        Holders::of(members, revision).lacking(All, 0).collect::<Vec<_>>()
-    };
+    let lacking =
+        |members: &Members, revision| to_numbers(Holders::of(members, revision).lacking(All, 0));
     assert_eq!(lacking(&members, 5), [2, 3]);
     assert_eq!(lacking(&members, 4), [3]);
 
     call(&mut members, 1, draining(7, 5));
     assert_eq!(lacking(&members, 4), [1, 3], "whoever leaves is not counted on");
 
-    members.set_listed(&[2], 0);
+    members.set_listed(&to_addresses(&[2]), 0);
     assert!(lacking(&members, 4).is_empty());
 }
 
@@ -124,7 +124,7 @@ fn a_process_counts_only_while_it_responds_at_a_listed_address() {
     call(&mut members, 1, confirming(7, 0));
     assert_eq!(holders(&members, 5), 2, "it was merely slow");
 
-    members.set_listed(&[1, 3], 0);
+    members.set_listed(&to_addresses(&[1, 3]), 0);
     assert_eq!(holders(&members, 0), 1);
     assert_eq!(members.all().len(), 2);
 }
@@ -244,7 +244,7 @@ fn nodes_that_all_drain_do_not_take_over_from_each_other() {
     assert!(!Holders::of(&members, 0).have_taken_over(), "nobody is left");
     assert!(members.has_known_others());
 
-    members.set_listed(&[3], 0);
+    members.set_listed(&to_addresses(&[3]), 0);
     call(&mut members, 3, confirming(9, 5));
     assert!(Holders::of(&members, 5).have_taken_over(), "a node that replaces them");
 }
@@ -276,7 +276,7 @@ fn what_nobody_holds_is_counted() {
 
 #[test]
 fn a_node_is_alone_until_another_is_listed_or_met() {
-    let mut members = Members::<u16>::default();
+    let mut members = Members::default();
     members.set_listed(&[], 0);
     assert!(!members.has_known_others());
 
@@ -287,7 +287,7 @@ fn a_node_is_alone_until_another_is_listed_or_met() {
 #[test]
 fn all_are_compared_once_each_listed_address_has_given_all_that_it_has() {
     let mut members = listing(&[1, 2]);
-    assert!(!members.are_all_compared() && !Members::<u16>::default().are_all_compared());
+    assert!(!members.are_all_compared() && !Members::default().are_all_compared());
 
     members = after_calls(members, &[(1, starting(7))]);
     assert!(!members.are_all_compared(), "2 is unknown");
@@ -311,7 +311,7 @@ fn all_are_compared_once_each_listed_address_has_given_all_that_it_has() {
 #[test]
 fn what_is_known_of_an_address_stays_while_it_is_listed() {
     let mut members = after_calls(listing(&[1, 2]), &[(2, confirming(7, 5))]);
-    members.set_listed(&[2, 3], 0);
+    members.set_listed(&to_addresses(&[2, 3]), 0);
     assert_eq!(holders(&members, 5), 1);
 }
 
@@ -336,7 +336,7 @@ fn any_number_of_callers_costs_no_confirmation() {
     let mut members = after_calls(listing(&[1]), &[(1, confirming(0, 5))]);
     for node in 1..2_000 {
         be_called(&mut members, confirming(node, 1));
-        members.record_caller(9, &confirming(node, 1), 0);
+        members.record_caller(to_address(9), &confirming(node, 1), 0);
     }
     assert_eq!(holders(&members, 5), 1);
 }
@@ -347,7 +347,7 @@ fn an_unlisted_pod_does_not_stand_in_for_a_listed_one_when_nothing_was_written()
     let mut members = listing(&[1]);
     // A draining node calls the pods that are introduced to it.
     members.drain();
-    members.introduce(2, 0);
+    members.introduce(to_address(2), 0);
     members.follow_acquaintances(0);
 
     call(&mut members, 1, confirming(7, 0));

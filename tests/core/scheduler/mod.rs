@@ -14,6 +14,7 @@ mod discovery;
 mod transitions;
 mod waiting;
 
+use crate::simulator::addresses::to_number;
 use fastrand::Rng;
 use gossip_sidecar::{Action, Outcome};
 use pod::Pod;
@@ -64,10 +65,10 @@ fn calls_until(
     loop {
         match pod.next(now_ms) {
             Action::Exchange { peer, .. } => {
-                let call = Call { at_ms: now_ms, peer };
+                let call = Call { at_ms: now_ms, peer: to_number(peer) };
                 calls.push(call);
                 assert!(calls.len() < 100_000, "it calls for ever");
-                pod.exchange_ended(peer, outcome(call), now_ms);
+                pod.exchange_ended(to_number(peer), outcome(call), now_ms);
             }
             Action::WaitUntil(ms) => {
                 assert!(ms > now_ms, "waiting for {ms} at {now_ms} is a busy loop");
@@ -89,7 +90,7 @@ fn calls_at(pod: &mut Pod, now_ms: u64, outcome: impl FnMut(Call) -> Outcome) ->
 #[track_caller]
 fn open_next(pod: &mut Pod, now_ms: u64) -> u32 {
     match pod.next(now_ms) {
-        Action::Exchange { peer, .. } => peer,
+        Action::Exchange { peer, .. } => to_number(peer),
         Action::WaitUntil(ms) => panic!("nothing is due from {now_ms} until {ms} ms"),
     }
 }

@@ -1,6 +1,7 @@
 //! A scheduler together with the state that it works on, as a pod's gossip loop has them.
 
 use super::{HOUR_MS, KNEW_IT, OWN};
+use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use fastrand::Rng;
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{
@@ -9,9 +10,9 @@ use gossip_sidecar::{
 };
 
 pub struct Pod {
-    pub scheduler: Scheduler<u32>,
-    pub members: Members<u32>,
-    pub outbox: Outbox<u32>,
+    pub scheduler: Scheduler,
+    pub members: Members,
+    pub outbox: Outbox,
     pub waiting: Waiting,
     pub awaited_revision: u64,
     pub now_ms: u64,
@@ -40,12 +41,12 @@ impl Pod {
     }
 
     pub fn set_own_address(&mut self, address: u32) {
-        self.members.add_own_address(address);
+        self.members.add_own_address(to_address(address));
     }
 
     /// DNS answers with these addresses.
     pub fn look_up(&mut self, addresses: &[u32]) {
-        self.members.record_look_up(0, Resolution::Complete(addresses.to_vec()), self.now_ms);
+        self.members.record_look_up(0, Resolution::Complete(to_addresses(addresses)), self.now_ms);
         self.update_members();
     }
 
@@ -53,7 +54,7 @@ impl Pod {
     pub fn set_peers(&mut self, mut addresses: Vec<u32>, now_ms: u64) {
         addresses.sort_unstable();
         self.now_ms = now_ms;
-        self.members.set_listed(&addresses, now_ms);
+        self.members.set_listed(&to_addresses(&addresses), now_ms);
         self.update_members();
     }
 
@@ -64,15 +65,15 @@ impl Pod {
     /// The addresses that the pod contacts now.
     pub fn peers(&mut self) -> Vec<u32> {
         self.update_members();
-        self.members.addresses()
+        to_numbers(self.members.addresses())
     }
 
-    pub fn handle(&mut self, event: Event<u32>) {
+    pub fn handle(&mut self, event: Event) {
         self.scheduler.handle(event, &mut self.members, &mut self.outbox, self.now_ms);
     }
 
     /// What the scheduler says to do at this time.
-    pub fn next(&mut self, now_ms: u64) -> Action<u32> {
+    pub fn next(&mut self, now_ms: u64) -> Action {
         self.now_ms = now_ms;
         self.update_members();
 
@@ -90,7 +91,7 @@ impl Pod {
     /// The process with the same id as its address calls the pod.
     pub fn is_called_by(&mut self, address: u32) {
         let summary = Summary { peer: Some(address), ..Summary::default() };
-        self.members.record_caller(address, &summary, self.now_ms);
+        self.members.record_caller(to_address(address), &summary, self.now_ms);
     }
 
     /// A call to this address ends. If it has succeeded, its connection is a link.
@@ -103,9 +104,9 @@ impl Pod {
         if outcome.is_success() {
             let summary =
                 Summary { peer: Some(address), news: NewsAgreement::Agreed, ..Summary::default() };
-            self.members.record_exchange(Some(address), &summary, now_ms);
+            self.members.record_exchange(Some(to_address(address)), &summary, now_ms);
         }
-        self.handle(Event::Ended(address, Ok(outcome)));
+        self.handle(Event::Ended(to_address(address), Ok(outcome)));
     }
 
     /// A call to this address ends in a complete exchange. The responder's node id is the same as
@@ -116,12 +117,12 @@ impl Pod {
             completeness: Completeness::Complete,
             ..summary
         };
-        self.members.record_exchange(Some(address), &summary, self.now_ms);
-        self.handle(Event::Ended(address, Ok(KNEW_IT)));
+        self.members.record_exchange(Some(to_address(address)), &summary, self.now_ms);
+        self.handle(Event::Ended(to_address(address), Ok(KNEW_IT)));
     }
 
     /// A call to this address fails.
     pub fn fails(&mut self, address: u32) {
-        self.handle(Event::Ended(address, Err(Failure::default())));
+        self.handle(Event::Ended(to_address(address), Err(Failure::default())));
     }
 }

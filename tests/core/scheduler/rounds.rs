@@ -5,6 +5,7 @@ use super::{
     HOUR_MS, KNEW_IT, MOVED_SOME, calls_at, calls_until, gaps_ms, open_next, peers, sorted,
     wakes_at_ms,
 };
+use crate::simulator::addresses::to_number;
 use gossip_sidecar::{Action, Outcome};
 
 #[test]
@@ -153,7 +154,7 @@ fn a_peer_that_is_too_busy_to_continue_is_asked_again_soon() {
 fn open_all(pod: &mut Pod, now_ms: u64) -> Vec<u32> {
     let mut peers = Vec::new();
     while let Action::Exchange { peer, .. } = pod.next(now_ms) {
-        peers.push(peer);
+        peers.push(to_number(peer));
     }
     peers
 }

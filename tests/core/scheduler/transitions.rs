@@ -2,18 +2,20 @@
 
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_until};
+use crate::simulator::addresses::{to_address, to_number};
 use gossip_sidecar::Transition::{self, Back, Failing, Joined, Left};
 use gossip_sidecar::{Outcome, Transitions, Waiting};
 
 /// A pod, and what its log has said.
 struct Logged {
     pod: Pod,
-    transitions: Transitions<u32>,
+    transitions: Transitions,
 }
 
 impl Logged {
     fn report(&mut self, now_ms: u64) -> Vec<(Transition, u32)> {
-        self.transitions.take(&self.pod.members, now_ms)
+        let transitions = self.transitions.take(&self.pod.members, now_ms);
+        transitions.into_iter().map(|(kind, peer)| (kind, to_number(peer))).collect()
     }
 
     /// Ends an exchange with each of the peers 1 and 2, and returns what the log then says.
@@ -85,6 +87,6 @@ fn pods_that_refuse_connections_in_their_first_moments_are_retried_soon() {
     pod.waiting = Waiting::Nobody;
     calls_until(&mut pod, 100, 4_000, |_| KNEW_IT);
 
-    let all_joined = Vec::from_iter((1..40).map(|peer| (Joined, peer)));
+    let all_joined = Vec::from_iter((1..40).map(|peer| (Joined, to_address(peer))));
     assert_eq!(Transitions::default().take(&pod.members, 20_000), all_joined);
 }

@@ -1,10 +1,12 @@
 //! DNS, its faults, and the resolver threads of each node.
 
+use super::addresses::{address_of, to_number};
 use super::{Event, Simulator, View, node_at};
 use gossip_sidecar::Resolution;
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
 use std::hash::Hasher;
+use std::net::SocketAddr;
 
 /// The greatest number of DNS names under which the nodes can be listed, that of the serving
 /// pods included.
@@ -31,7 +33,7 @@ pub enum DnsFault {
 #[derive(Default)]
 pub(super) struct Resolver {
     /// The last answer that was not an error.
-    pub answer: Option<Vec<u32>>,
+    pub answer: Option<Vec<SocketAddr>>,
     /// When the last look-up ended, or when the one under way times out.
     pub ends_us: u64,
     /// Whether a look-up is under way that will time out.
@@ -49,13 +51,13 @@ pub(super) struct CacheKey {
 }
 
 pub(super) struct Cached {
-    addresses: Vec<u32>,
+    addresses: Vec<SocketAddr>,
     until_us: u64,
 }
 
 impl Simulator {
     /// Makes DNS repeat this answer for ever. Meant for a cluster with one server and one name.
-    pub fn poison_dns_cache(&mut self, addresses: &[u32]) {
+    pub fn poison_dns_cache(&mut self, addresses: &[SocketAddr]) {
         let cached = Cached { addresses: addresses.to_vec(), until_us: u64::MAX };
         self.dns_caches.insert(CacheKey { server: 0, service: 0, name: 0 }, cached);
     }
@@ -133,7 +135,7 @@ impl Simulator {
     }
 
     /// Looks up one name. Returns `None` while the resolver waits for a silent server.
-    fn resolve(&mut self, node: usize, name: usize) -> Option<Resolution<u32>> {
+    fn resolve(&mut self, node: usize, name: usize) -> Option<Resolution> {
         let is_ready_name = name == self.settings.names;
         let all_addresses = match self.nodes[node].cached_answer.clone() {
             Some(addresses) if !is_ready_name => addresses,
@@ -167,7 +169,7 @@ impl Simulator {
             process.life.touch.others_known_ms = Some(process.uptime_ms(self.now_us));
         }
         self.counters.omitting_answers +=
-            u64::from(!is_ready_name && !answer.contains(&(node as u32)));
+            u64::from(!is_ready_name && !answer.contains(&address_of(node)));
         if answer.is_empty() {
             Some(Resolution::NotYet)
         } else if is_truncated {
@@ -178,7 +180,7 @@ impl Simulator {
     }
 
     /// The addresses that a random server has for a name, from its cache if that is still valid.
-    fn ask_a_server(&mut self, service: u32, name: usize) -> Vec<u32> {
+    fn ask_a_server(&mut self, service: u32, name: usize) -> Vec<SocketAddr> {
         let servers = self.settings.dns_servers;
         let server = if servers > 1 { self.rng.usize(..servers) } else { 0 };
         let key = CacheKey { server, service, name };
@@ -193,7 +195,7 @@ impl Simulator {
     }
 
     /// What Kubernetes lists under a name, in any Service.
-    fn addresses_of_name(&self, name: usize) -> Vec<u32> {
+    fn addresses_of_name(&self, name: usize) -> Vec<SocketAddr> {
         let names = self.settings.names;
         if name == names {
             return self.frozen_serving.clone().unwrap_or_else(|| self.serving());
@@ -202,8 +204,8 @@ impl Simulator {
     }
 
     /// The addresses of the pods that Kubernetes takes for serving.
-    fn serving(&self) -> Vec<u32> {
-        let seems_to_serve = |&address: &u32| {
+    fn serving(&self) -> Vec<SocketAddr> {
+        let seems_to_serve = |&address: &SocketAddr| {
             let process = &self.nodes[node_at(address)];
             let is_unnoticed = |died_us| self.now_us < died_us + DEATH_NOTICED_US;
             process.is_serving(self.now_us) || process.died_serving_us.is_some_and(is_unnoticed)
@@ -224,7 +226,7 @@ impl Simulator {
     }
 
     /// The part of the addresses that a node gets to see.
-    fn apply_view(&mut self, node: usize, mut addresses: Vec<u32>) -> Vec<u32> {
+    fn apply_view(&mut self, node: usize, mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
         match self.settings.view {
             View::Full => {}
             View::Drawn(count) => {
@@ -234,7 +236,7 @@ impl Simulator {
             View::Fixed(count) => {
                 addresses.sort_by_cached_key(|&address| {
                     let mut hasher = SipHasher13::new_with_keys(self.settings.seed, node as u64);
-                    hasher.write_u32(address);
+                    hasher.write_u32(to_number(address));
                     hasher.finish()
                 });
                 addresses.truncate(count);

@@ -1,5 +1,6 @@
 //! The events of a simulation, in the order in which they happen.
 
+use super::addresses::to_number;
 use super::links::Parcel;
 use super::session::Side;
 use super::turns::Answered;
@@ -69,7 +70,9 @@ impl Event {
             Self::Write => (8, [0, 0]),
             Self::Fault => (9, [0, 0]),
             Self::PollDrain { node, incarnation } => (10, [node as u64, incarnation.into()]),
-            Self::Record(ref answered) => (11, [answered.node as u64, answered.caller.into()]),
+            Self::Record(ref answered) => {
+                (11, [answered.node as u64, to_number(answered.caller).into()])
+            }
             Self::Trouble => (12, [0, 0]),
             Self::Heal => (13, [0, 0]),
             Self::Follow { follower } => (14, [follower as u64, 0]),

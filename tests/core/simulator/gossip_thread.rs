@@ -5,9 +5,10 @@ use super::links::Host;
 use super::node::Notice;
 use super::{Event, Simulator};
 use gossip_sidecar::{Call, Failure, GossipLoop, Orders, Outcome};
+use std::net::SocketAddr;
 
 /// One of the things that the loop can do.
-type Task = fn(&mut GossipLoop<u32>, &mut Host<'_>) -> Orders<u32>;
+type Task = fn(&mut GossipLoop, &mut Host<'_>) -> Orders;
 
 impl Simulator {
     /// The gossip thread wakes up, and goes to sleep again.
@@ -37,7 +38,7 @@ impl Simulator {
     }
 
     /// The thread that has run an exchange for the node reports how that has ended.
-    pub(super) fn end_call(&mut self, node: usize, peer: u32, outcome: Outcome) {
+    pub(super) fn end_call(&mut self, node: usize, peer: SocketAddr, outcome: Outcome) {
         let result = match outcome {
             Outcome::Failed => Err(Failure::default()),
             _ => Ok(outcome),
@@ -101,7 +102,7 @@ impl Simulator {
     pub(super) fn with_loop<T>(
         &mut self,
         node: usize,
-        action: impl FnOnce(&mut GossipLoop<u32>, &mut Host<'_>) -> T,
+        action: impl FnOnce(&mut GossipLoop, &mut Host<'_>) -> T,
     ) -> T {
         let mut gossip = self.nodes[node].gossip.take().expect("the lock is free");
         let result = action(&mut gossip, &mut Host { simulator: self, node });
@@ -109,7 +110,7 @@ impl Simulator {
         result
     }
 
-    fn carry_out(&mut self, node: usize, orders: Orders<u32>) {
+    fn carry_out(&mut self, node: usize, orders: Orders) {
         self.check_readiness(node, orders.ready);
         if orders.needs_news_event {
             self.nodes[node].has_sent_news_notice = false;

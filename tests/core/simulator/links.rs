@@ -13,6 +13,7 @@ use gossip_sidecar::{
     Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport, Question,
     SMALL_SEGMENT_BYTES, Store, Summary,
 };
+use std::net::SocketAddr;
 
 /// A batch on its way.
 #[derive(Debug)]
@@ -36,7 +37,7 @@ pub(super) struct Host<'a> {
     pub node: usize,
 }
 
-impl GossipHost<u32> for Host<'_> {
+impl GossipHost for Host<'_> {
     fn uptime_ms(&self) -> u64 {
         self.simulator.uptime_ms(self.node)
     }
@@ -53,7 +54,7 @@ impl GossipHost<u32> for Host<'_> {
         action(&self.simulator.nodes[self.node].store)
     }
 
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_, u32>) -> T) -> T {
+    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_>) -> T) -> T {
         action(self.simulator.nodes[self.node].parts().1)
     }
 
@@ -64,7 +65,7 @@ impl GossipHost<u32> for Host<'_> {
         deletions.chain(write).reduce(Question::join)
     }
 
-    fn has_link(&mut self, peer: u32) -> bool {
+    fn has_link(&mut self, peer: SocketAddr) -> bool {
         let process = &mut self.simulator.nodes[self.node];
         let resumed_us = process.resumed_us;
         let Some(kept) = process.kept_to(peer, self.simulator.now_us) else { return false };
@@ -73,7 +74,7 @@ impl GossipHost<u32> for Host<'_> {
     }
 
     /// A simulated link always has room.
-    fn poll_link(&mut self, peer: u32) -> Result<LinkStatus, LinkClosed> {
+    fn poll_link(&mut self, peer: SocketAddr) -> Result<LinkStatus, LinkClosed> {
         let process = &mut self.simulator.nodes[self.node];
         let kept = process.kept_to(peer, self.simulator.now_us).ok_or(LinkClosed)?;
         if kept.fate != Fate::Reset {
@@ -84,7 +85,7 @@ impl GossipHost<u32> for Host<'_> {
         Err(LinkClosed)
     }
 
-    fn transmit(&mut self, peer: u32, batch: &Batch) -> Result<(), LinkClosed> {
+    fn transmit(&mut self, peer: SocketAddr, batch: &Batch) -> Result<(), LinkClosed> {
         self.simulator.transmit(self.node, peer, batch);
         Ok(())
     }
@@ -92,7 +93,7 @@ impl GossipHost<u32> for Host<'_> {
 
 /// What the network does with news.
 impl Simulator {
-    fn transmit(&mut self, from: usize, peer: u32, batch: &Batch) {
+    fn transmit(&mut self, from: usize, peer: SocketAddr, batch: &Batch) {
         let to = node_at(peer);
         self.take_step(from);
         self.nodes[from].sending_until_us = self.nodes[from].busy_until_us;
@@ -145,7 +146,7 @@ impl Simulator {
     }
 
     /// Cuts `bytes` down to the part that arrives, and returns what becomes of the link.
-    fn damage_in_transit(&mut self, from: usize, peer: u32, bytes: &mut Vec<u8>) -> Fate {
+    fn damage_in_transit(&mut self, from: usize, peer: SocketAddr, bytes: &mut Vec<u8>) -> Fate {
         let process = &self.nodes[from];
         let is_limited = process.path_mtu.is_limited(peer, process.uptime_ms(self.now_us));
         let segment_bytes = if is_limited { SMALL_SEGMENT_BYTES } else { usize::MAX };

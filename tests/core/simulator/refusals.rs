@@ -1,5 +1,6 @@
 //! Nodes that do not understand each other, since they have different gossip keys.
 
+use super::addresses::address_of;
 use super::node::Notice;
 use super::session::Side;
 use super::{Event, Simulator, node_at};
@@ -35,7 +36,7 @@ impl Simulator {
         }
 
         self.close(id, Side::Responder);
-        self.notify(responder, Notice::Refused(caller as u32));
+        self.notify(responder, Notice::Refused(address_of(caller)));
     }
 
     /// A node learns that it and another node refuse each other.

@@ -6,6 +6,7 @@
 use super::{Role, Simulator, node_at};
 use gossip_sidecar::{Identity, Summary};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 /// For how long DNS must list no other pod before a pod may take itself for alone.
 const ALONE_AFTER_MS: u64 = 60_000;
@@ -27,7 +28,7 @@ pub(super) struct Touch {
 }
 
 impl Simulator {
-    pub(super) fn note_touch(&mut self, node: usize, peer: u32, summary: &Summary) {
+    pub(super) fn note_touch(&mut self, node: usize, peer: SocketAddr, summary: &Summary) {
         let is_guest = self.nodes[node_at(peer)].role == Role::Guest;
         let members = &self.nodes[node].members;
         let may_be_job = !members.is_listed(peer) && members.has_only_joined(peer);

@@ -1,6 +1,7 @@
 //! The turns of an exchange: one side of a [session](super::session) writes real bytes, and the
 //! other side reads them.
 
+use super::addresses::address_of;
 use super::node::Notice;
 use super::session::Side;
 use super::{Event, Simulator, node_at};
@@ -8,6 +9,7 @@ use gossip_sidecar::{
     Exchange, Fresh, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step,
     Summary, answer_about_peers,
 };
+use std::net::SocketAddr;
 
 /// How the reading of a turn has ended.
 enum TurnEnd {
@@ -26,8 +28,8 @@ enum TurnEnd {
 pub(super) struct Answered {
     pub node: usize,
     incarnation: u32,
-    own_address: u32,
-    pub caller: u32,
+    own_address: SocketAddr,
+    pub caller: SocketAddr,
     summary: Summary,
 }
 
@@ -37,7 +39,7 @@ impl Simulator {
         let Some((node, mut exchange)) = self.take_exchange(id, side) else { return };
         if exchange.is_asked_about_peers() {
             let members = &self.nodes[node].members;
-            answer_about_peers(&mut exchange, members, node as u32, self.uptime_ms(node));
+            answer_about_peers(&mut exchange, members, address_of(node), self.uptime_ms(node));
         }
 
         let mut bytes = Vec::new();
@@ -51,7 +53,7 @@ impl Simulator {
         // Only the responder's turn can end an exchange.
         let session = self.session_mut(id);
         session.connection.marks_told[side as usize] = exchange.summary().marks_told;
-        let caller = session.party(Side::Initiator).node as u32;
+        let caller = address_of(session.party(Side::Initiator).node);
         let own_address = session.address;
         self.send(id, side, bytes);
         self.close(id, side);

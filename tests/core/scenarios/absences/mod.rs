@@ -11,6 +11,7 @@ mod fast_clocks;
 mod old_group;
 
 use super::{SECOND_US, Tally, add_counts, draw_event, swarm, swarm_from_env};
+use crate::simulator::addresses::address_of;
 use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
 use crate::simulator::{Settings, Simulator};
 use fastrand::Rng;
@@ -338,7 +339,7 @@ impl Group<'_> {
     /// For as long as a cache keeps one answer, DNS tells an offline pod that it is the only pod.
     fn maybe_hide_peers_from(&mut self, node: usize) {
         if self.happens("a DNS answer without peers", 4) {
-            self.simulator.nodes[node].cached_answer = Some(vec![node as u32]);
+            self.simulator.nodes[node].cached_answer = Some(vec![address_of(node)]);
             self.run_for(30 * SECOND_US);
             self.simulator.nodes[node].cached_answer = None;
         }

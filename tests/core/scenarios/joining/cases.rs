@@ -2,6 +2,7 @@
 
 use super::group::{CACHE_US, Group, usual_settings};
 use crate::scenarios::SECOND_US;
+use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::{CONNECT_TIMEOUT_US, Role, Settings, Simulator};
 use crate::support::seeds;
 use gossip_sidecar::api::ReplicaCount::{self, All, AtLeast, Ready};
@@ -13,7 +14,7 @@ const AT_ONCE_US: u64 = 40_000;
 fn behind_stale_dns(settings: Settings) -> Simulator {
     let mut simulator = Group::new(settings).simulator;
     let addresses: Vec<u32> = simulator.live().map(|pod| pod as u32).collect();
-    simulator.poison_dns_cache(&addresses);
+    simulator.poison_dns_cache(&to_addresses(&addresses));
     simulator
 }
 
@@ -78,7 +79,7 @@ fn a_join_among_healthy_pods_takes_a_few_round_trips_and_a_few_calls() {
     let calls = simulator.counters.calls - calls_before;
     assert!(calls <= 8 * 6, "{calls} calls, to and from eight peers");
 
-    assert!(!simulator.nodes[0].lists(pod as u32));
+    assert!(!simulator.nodes[0].lists(address_of(pod)));
     assert!(is_awaited(&mut simulator, pod, Ready));
     assert!(is_awaited(&mut simulator, pod, All));
 }
@@ -120,7 +121,7 @@ fn addresses_of_drained_pods_do_not_prolong_a_join() {
 fn pods_that_start_together_at_the_addresses_of_drained_pods_meet() {
     for seed in seeds(40) {
         let mut group = Group::new(Settings { latency_us: 2_000, ..usual_settings(seed, 24) });
-        group.simulator.poison_dns_cache(&Vec::from_iter(0..24));
+        group.simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..24)));
         group.to_reuse = Some(Vec::new());
         (0..18).for_each(|pod| group.terminate(pod));
         group.serve_for(2 * SECOND_US);
@@ -190,7 +191,7 @@ fn a_pod_that_has_its_map_from_a_draining_pod_confirms_writes_at_once() {
     simulator.halt(2, AT_ONCE_US);
     simulator.drain(1, 5 * SECOND_US);
     let pod = simulator.join();
-    simulator.nodes[pod].cached_answer = Some(vec![1]);
+    simulator.nodes[pod].cached_answer = Some(vec![to_address(1)]);
     assert!(time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map()) < AT_ONCE_US);
 
     // Pod 1 may exit at any moment, and no other listed pod could then end the withholding.
@@ -240,7 +241,7 @@ fn a_pod_that_is_killed_before_dns_lists_it_costs_one_failed_call_and_holds_up_n
     simulator.settings.tombstone_ttl_ms = 3_600_000;
     let job = simulator.visit(Role::Pod);
     simulator.run_for(SECOND_US);
-    assert!(simulator.nodes[0].has_member(job as u32));
+    assert!(simulator.nodes[0].has_member(address_of(job)));
 
     simulator.kill(job);
     simulator.put(0, "key", b"value");
@@ -265,9 +266,9 @@ fn the_tombstone_ttl_of_a_pod_that_has_joined_counts_as_soon_as_dns_lists_it() {
         |simulator: &Simulator, old: usize| simulator.nodes[old].store.expiry.holder().is_some();
     assert!(!(0..pod).any(|old| follows_ttl(&simulator, old)));
 
-    simulator.poison_dns_cache(&Vec::from_iter(0..=pod as u32));
+    simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..=pod as u32)));
     simulator.run_while(simulator.now_us() + CACHE_US, |simulator| {
-        !(0..pod).all(|old| simulator.nodes[old].lists(pod as u32))
+        !(0..pod).all(|old| simulator.nodes[old].lists(address_of(pod)))
     });
     simulator.run_for(AT_ONCE_US);
     assert!((0..pod).all(|old| follows_ttl(&simulator, old)));
@@ -307,13 +308,13 @@ fn untried_addresses_leave_room_for_the_calls_to_pods_that_answer() {
         let pod = simulator.join();
         simulator.kill(pod);
     }
-    simulator.poison_dns_cache(&Vec::from_iter(0..503));
+    simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..503)));
 
     for _ in 0..50 {
         assert!(write_us(&mut simulator, AtLeast(2)) < CONNECT_TIMEOUT_US / 2);
         simulator.run_for(SECOND_US / 10);
     }
-    assert!(simulator.nodes[0].lists(502));
+    assert!(simulator.nodes[0].lists(to_address(502)));
 
     simulator.drain(0, 5 * SECOND_US);
     assert!(time_until_us(&mut simulator, |simulator| !simulator.nodes[0].is_up) < 2 * SECOND_US);
@@ -335,7 +336,7 @@ fn an_unlisted_pod_without_the_map_is_a_member_but_is_not_awaited() {
     let mut simulator = behind_stale_dns(usual_settings(0, 3));
     let pod = roll_back(&mut simulator);
 
-    assert!(simulator.nodes[0].has_member(pod as u32));
+    assert!(simulator.nodes[0].has_member(address_of(pod)));
     assert!(!is_awaited(&mut simulator, pod, Ready));
     assert!(!is_awaited(&mut simulator, pod, All));
 }
@@ -346,7 +347,7 @@ fn a_listed_pod_that_is_stalled_for_room_blocks_only_writes_to_all() {
         let mut simulator = Group::new(usual_settings(0, pods)).simulator;
         let pod = roll_back(&mut simulator);
         simulator.run_for(2 * CACHE_US);
-        assert!(simulator.nodes[0].lists(pod as u32) && !simulator.is_serving(pod));
+        assert!(simulator.nodes[0].lists(address_of(pod)) && !simulator.is_serving(pod));
 
         assert_eq!(delayed_writes(&mut simulator, Ready), 0);
         assert!(is_awaited(&mut simulator, pod, Ready), "only an answer after the write counts");

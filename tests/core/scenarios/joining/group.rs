@@ -1,6 +1,7 @@
 //! A Deployment whose pods come and go, while clients write to its ready pods.
 
 use crate::scenarios::{SECOND_US, Tally, add_counts};
+use crate::simulator::addresses::address_of;
 use crate::simulator::{Settings, Simulator};
 use fastrand::Rng;
 use gossip_sidecar::api::ReplicaCount;
@@ -263,7 +264,7 @@ impl Group {
             for write in self.confirmed.clone() {
                 self.check_has(pod, &write);
             }
-            let is_listed_by = |&other: &usize| self.simulator.nodes[other].lists(pod as u32);
+            let is_listed_by = |&other: &usize| self.simulator.nodes[other].lists(address_of(pod));
             self.count(
                 "pods that serve before DNS lists them",
                 !self.ready.iter().all(is_listed_by),
@@ -278,9 +279,9 @@ impl Group {
         let is_new_at_old_address =
             |other: usize| nodes[other].incarnation > 0 && !self.ready.contains(&other);
 
-        let mut listed = (0..nodes.len()).filter(|&other| nodes[pod].lists(other as u32));
+        let mut listed = (0..nodes.len()).filter(|&other| nodes[pod].lists(address_of(other)));
         listed.all(is_new_at_old_address)
-            && !self.ready.iter().any(|&other| nodes[pod].has_member(other as u32))
+            && !self.ready.iter().any(|&other| nodes[pod].has_member(address_of(other)))
     }
 
     fn check_has(&mut self, pod: usize, write: &Write) {
