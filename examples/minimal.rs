@@ -25,8 +25,8 @@
 
 use gossip_sidecar::{
     Discovery, Drain, DrainPhase, Environment, Epoch, Exchange, ExchangeKind, Failure, GossipState,
-    HEARTBEAT_MS, Identity, Lifecycle, Limits, Members, Message, NameKind, Next, NodeSettings, Now,
-    Put, ReadyTimeout, Recovery, Resolution, Store, Summary, is_cluster_name, is_own_address,
+    HEARTBEAT_MS, Halts, Limits, Message, NameKind, Next, NodeSettings, Now, Put, ReadyTimeout,
+    Resolution, Store, is_cluster_name, is_own_address,
 };
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::error::Error;
@@ -58,13 +58,12 @@ type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 struct Node {
     /// The hash map: each key's value and version. A deleted key leaves a *tombstone* for a day.
     store: Store,
-    /// The peers that DNS lists.
-    members: Members,
-    /// Whether this node has copied the map yet. Until then, it tells its peers that it is starting.
-    lifecycle: Lifecycle,
-    /// Notices if this node was away for so long that its peers may have dropped tombstones. The node
-    /// then holds back its old keys, and drops each key that a peer provably had and now lacks.
-    recovery: Recovery,
+    /// The peers that DNS lists, and whether this node has copied the map yet. It also notices if the
+    /// node was away for so long that its peers may have dropped tombstones. The node then holds back
+    /// its old keys, and drops each key that a peer provably had and now lacks.
+    state: GossipState,
+    /// Notices that the process was frozen.
+    halts: Halts,
     own: SocketAddr,
     started: Instant,
     /// When the lock was taken. The core reads no clock itself.
@@ -142,19 +141,19 @@ fn call(node: &Mutex<Node>, peer: SocketAddr) -> Result<()> {
 
     // DNS lists this node too.
     if is_own_address(&[lock(node).own], tcp.local_addr()?.ip(), peer) {
-        lock(node).members.add_own_address(peer);
+        lock(node).state.members.add_own_address(peer);
         return Ok(());
     }
 
     // The first exchange is in version 1 of the protocol, which every release speaks. The second, in
     // the version that the peer has offered, brings the receipt that proves deletions later.
     let mut connection = BufReader::new(&tcp);
-    let mut previous = Summary { next_protocol_version: 1, ..Summary::default() };
+    let mut previous = None;
     for _ in 0..2 {
-        let mut exchange = lock(node).begin_call(peer, &previous);
+        let mut exchange = lock(node).begin_call(peer, previous);
         converse(node, &mut connection, epoch, &mut exchange, Next::Speak)?;
         lock(node).end_call(peer, &exchange);
-        previous = exchange.summary();
+        previous = Some(exchange);
     }
     Ok(())
 }
@@ -164,8 +163,11 @@ fn listen(node: &Mutex<Node>, listener: &TcpListener) {
     let mut listener_epoch = Epoch::default();
     thread::scope(|threads| {
         for tcp in listener.incoming().flatten() {
-            let accepted = lock(node).accept(&mut listener_epoch);
-            if let Some(epoch) = accepted {
+            let accepted = {
+                let Node { halts, now, .. } = &mut *lock(node);
+                halts.accept(&mut listener_epoch, now.uptime_ms)
+            };
+            if let Ok(epoch) = accepted {
                 threads.spawn(move || answer(node, &tcp, epoch).map_err(log));
             } else if listener.set_nonblocking(true).is_ok() {
                 // Hang up on all calls that have queued up while this process was frozen.
@@ -185,7 +187,7 @@ fn answer(node: &Mutex<Node>, tcp: &TcpStream, epoch: Epoch) -> Result<()> {
             return Ok(());
         }
 
-        let mut exchange = Exchange::respond(lock(node).identity());
+        let mut exchange = lock(node).begin_answer();
         converse(node, &mut connection, epoch, &mut exchange, Next::Listen)?;
         lock(node).end_answer(tcp.peer_addr()?.ip(), &exchange);
     }
@@ -222,8 +224,8 @@ fn converse(
             Next::Listen => {
                 let message = Message::read(connection)?;
                 let received = {
-                    let Node { store, recovery, now, .. } = &mut *lock(node);
-                    let fresh = recovery.check_input(epoch, now.uptime_ms)?;
+                    let Node { store, halts, now, .. } = &mut *lock(node);
+                    let fresh = halts.check_input(epoch, now.uptime_ms)?;
                     exchange.receive(store, message, fresh, now.wall_ms)
                 };
 
@@ -251,17 +253,17 @@ fn notice_freezes(node: &Mutex<Node>) {
 /// The last exchange, with every peer. It is repeated until peers have confirmed all writes.
 fn hand_over(node: &Mutex<Node>) {
     let drain = {
-        let Node { store, members, lifecycle, now, .. } = &mut *lock(node);
-        Drain::begin(store, members, lifecycle, now.uptime_ms, DRAIN_TIMEOUT_MS)
+        let Node { store, state, now, .. } = &mut *lock(node);
+        Drain::begin(store, state, now.uptime_ms, DRAIN_TIMEOUT_MS)
     };
 
     loop {
-        let peers = lock(node).members.addresses();
+        let peers = lock(node).state.members.addresses();
         call_all(node, peers);
 
         let phase = {
-            let Node { store, members, now, .. } = &mut *lock(node);
-            drain.poll(store, members, now.uptime_ms)
+            let Node { store, state, now, .. } = &mut *lock(node);
+            drain.poll(store, &state.members, now.uptime_ms)
         };
         match phase {
             DrainPhase::Over(reason) => return log(format_args!("exiting: {reason:?}")),
@@ -318,7 +320,7 @@ fn get(node: &Mutex<Node>, keys: &[String]) -> Result<Vec<u8>, Problem> {
     for key in keys {
         match node.store.get(key, now.wall_ms) {
             Some(value) => lines.extend([key.as_bytes(), b"=", value, b"\n"].concat()),
-            None if node.lifecycle.may_lack_keys(&node.members, now.uptime_ms) => {
+            None if node.state.may_lack_keys(now.uptime_ms) => {
                 return Err((503, "starting: the map has not been copied from a peer yet"));
             }
             None => {}
@@ -399,32 +401,33 @@ impl Node {
         let limits = Limits { max_store_bytes: MAX_STORE_BYTES, tombstone_ttl_ms };
         let (id, hash_seed) = (fastrand::u32(..), fastrand::u64(..));
         let names = vec![NameKind::Dns; name_count];
+        let discovery = Discovery::new(&names, ROUND_MS, Environment::Standalone);
+        let ready_timeout = ReadyTimeout::Fixed(READY_TIMEOUT_MS);
+        let settings = NodeSettings {
+            cluster,
+            pod_name: None,
+            tombstone_ttl_ms,
+            ready_timeout,
+            is_guest: false,
+        };
         Ok(Self {
             store: Store::new(id, hash_seed, limits),
-            members: Members::new(Discovery::new(&names, ROUND_MS, Environment::Standalone)),
-            lifecycle: Lifecycle::new(ReadyTimeout::Fixed(READY_TIMEOUT_MS)),
-            recovery: Recovery::new(NodeSettings { cluster, pod_name: None, tombstone_ttl_ms }),
+            state: GossipState::new(settings, discovery),
+            halts: Halts::default(),
             own,
             started: Instant::now(),
             now: Now::default(),
         })
     }
 
-    fn parts(&mut self) -> (&mut Store, GossipState<'_>, Now) {
-        let Self { store, members, lifecycle, recovery, now, .. } = self;
-        (store, GossipState { members, lifecycle, recovery }, *now)
-    }
-
     /// Returns whom to call: one random peer, or all while this node is starting or has been away.
     fn begin_round(&mut self, answers: Vec<Resolution>) -> Vec<SocketAddr> {
         for (name, answer) in answers.into_iter().enumerate() {
-            self.members.record_look_up(name, answer, self.now.uptime_ms);
+            self.state.record_look_up(name, answer, self.now.uptime_ms);
         }
-        // While DNS is out of date, pods that have called us count as peers too.
-        self.members.follow_acquaintances(self.now.uptime_ms);
 
-        let peers = self.members.addresses();
-        if self.identity().is_isolated || !self.lifecycle.has_map() {
+        let peers = self.state.members.addresses();
+        if self.state.identity(self.now).is_isolated || !self.state.lifecycle.has_map() {
             return peers;
         }
         fastrand::choice(peers).into_iter().collect()
@@ -432,30 +435,25 @@ impl Node {
 
     /// Makes the node ready if no peer is left to wait for, and drops old tombstones.
     fn end_round(&mut self) {
-        let (store, mut state, now) = self.parts();
-        if let Some(reason) = state.poll_readiness(now.uptime_ms) {
+        if let Some(reason) = self.state.poll_readiness(self.now.uptime_ms) {
             log(format_args!("ready: {reason:?}"));
         }
-        while state.members.purge_store(store, now.wall_ms) > 0 {}
+        while self.state.purge_store(&mut self.store, self.now.wall_ms) > 0 {}
     }
 
-    /// What this node tells a peer about itself, such as that it is starting or has been away.
-    fn identity(&mut self) -> Identity {
-        self.recovery.identity(&self.lifecycle, self.now)
-    }
+    fn begin_call(&mut self, peer: SocketAddr, previous: Option<Exchange>) -> Exchange {
+        let Self { store, state, now, .. } = self;
+        let (mut identity, known_to_peer) = state.prepare_call(peer, *now);
 
-    fn begin_call(&mut self, peer: SocketAddr, previous: &Summary) -> Exchange {
-        let (store, mut state, now) = self.parts();
-        let (identity, known_to_peer) = state.prepare_call(peer, now);
-
-        let protocol_version = previous.next_protocol_version;
-        let identity = Identity { protocol_version, marks_told: previous.marks_told, ..identity };
+        let previous = previous.map(|exchange| exchange.summary());
+        identity.protocol_version = previous.map_or(1, |summary| summary.next_protocol_version);
+        identity.marks_told = previous.and_then(|summary| summary.marks_told);
         Exchange::initiate(identity, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
     }
 
     fn end_call(&mut self, peer: SocketAddr, exchange: &Exchange) {
-        let (store, mut state, now) = self.parts();
-        if let Some(reason) = state.record_call(store, peer, exchange, now.uptime_ms).ready {
+        let effects = self.state.record_call(&mut self.store, peer, exchange, self.now.uptime_ms);
+        if let Some(reason) = effects.ready {
             log(format_args!("ready: {reason:?}"));
         }
     }
@@ -463,22 +461,21 @@ impl Node {
     fn fail_call(&mut self, peer: SocketAddr, error: &dyn Error) {
         log(format_args!("call to {peer}: {error}"));
         let failure = Failure { reason: error.to_string(), is_refusal: false };
-        self.members.record_failed_exchange(peer, failure, self.now.uptime_ms);
+        self.state.members.record_failed_exchange(peer, failure, self.now.uptime_ms);
+    }
+
+    fn begin_answer(&mut self) -> Exchange {
+        Exchange::respond(self.state.identity(self.now))
     }
 
     fn end_answer(&mut self, caller: IpAddr, exchange: &Exchange) {
         // All pods of a Service listen on the same port. Elsewhere this guess finds no peer.
         let caller = SocketAddr::new(caller.to_canonical(), self.own.port());
-        let (_, mut state, now) = self.parts();
-        state.record_answer(caller, &exchange.summary(), now.uptime_ms);
+        self.state.record_answer(caller, &exchange.summary(), self.now.uptime_ms);
     }
 
     fn heartbeat(&mut self) -> Epoch {
-        self.recovery.heartbeat(self.now.uptime_ms)
-    }
-
-    fn accept(&mut self, listener: &mut Epoch) -> Option<Epoch> {
-        self.recovery.accept(listener, self.now.uptime_ms).ok()
+        self.halts.heartbeat(self.now.uptime_ms)
     }
 }
 

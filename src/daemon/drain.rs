@@ -22,7 +22,7 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     let drain = begin_hand_over(node);
 
     // A node whose volume has hung since the start has taken no writes.
-    let snapshots = snapshots.filter(|_| !node.lifecycle().is_loading());
+    let snapshots = snapshots.filter(|_| !node.state().lifecycle.is_loading());
 
     // An extra snapshot is saved before the hand-over. When all pods stop together, the hand-over
     // takes its full time, and a SIGKILL may come before the last snapshot is saved.
@@ -51,13 +51,8 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
 fn begin_hand_over(node: &Node) -> Drain {
     let timeouts = node.config.drain_timeouts;
 
-    let drain = Drain::begin(
-        &mut node.store(),
-        &mut node.members(),
-        &mut node.lifecycle(),
-        node.uptime_ms(),
-        timeouts.hand_over.as_millis() as u64,
-    );
+    let timeout_ms = timeouts.hand_over.as_millis() as u64;
+    let drain = Drain::begin(&mut node.store(), &mut node.state(), node.uptime_ms(), timeout_ms);
 
     // This ends the clients' feeds.
     node.workers().wake_all_watchers();
@@ -76,7 +71,7 @@ impl Waiter<'_> {
     fn wait_until(&mut self, drain: &Drain, is_awaited: fn(DrainPhase) -> bool) -> DrainPhase {
         let node = self.node;
         loop {
-            let phase = drain.poll(&mut node.store(), &node.members(), node.uptime_ms());
+            let phase = drain.poll(&mut node.store(), &node.state().members, node.uptime_ms());
 
             // This has the peers called, and asked about the writes that have come since.
             node.send_event(Event::Changed);
@@ -112,7 +107,7 @@ impl Waiter<'_> {
 }
 
 fn log_exit(node: &Node, phase: DrainPhase, saving: Option<SaveStatus>) {
-    let is_alone = node.members().all().is_empty();
+    let is_alone = node.state().members.all().is_empty();
     let warn_of_loss = |reason: &str| log::warn!("exiting {reason}: {}", describe_loss(node));
 
     match phase {
@@ -143,7 +138,7 @@ fn describe_loss(node: &Node) -> String {
     let keys = store.live();
     drop(store);
 
-    let unconfirmed = Holders::of(&node.members(), revision).unconfirmed();
+    let unconfirmed = Holders::of(&node.state().members, revision).unconfirmed();
     let writes_are = match unconfirmed {
         0 => return "only one peer has everything".to_owned(),
         1 => "1 write is".to_owned(),

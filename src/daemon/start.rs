@@ -110,7 +110,7 @@ fn wait_until_loaded(
     snapshots: Option<&Snapshots>,
     signals: &Signals,
 ) -> Result<(), Signal> {
-    while !node.lifecycle().may_meet_peers() {
+    while !node.state().lifecycle.may_meet_peers() {
         if let Some(signal) = wait_a_heartbeat(node, snapshots, signals) {
             return Err(signal);
         }

@@ -230,7 +230,9 @@ impl FeedSender {
                 node.metrics.count(Counter::FeedResets);
                 SenderState::Behind
             }
-            Ok(FeedStep::UpToDate { .. }) if node.lifecycle().is_draining() => SenderState::Ended,
+            Ok(FeedStep::UpToDate { .. }) if node.state().lifecycle.is_draining() => {
+                SenderState::Ended
+            }
             Ok(FeedStep::UpToDate { seen }) => SenderState::Watching { seen },
         }
     }

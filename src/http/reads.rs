@@ -133,7 +133,7 @@ impl<'r> ReadHandler<'r> {
         let blocking = wait_ms.map(|wait_ms| Blocking { topic, preconditions, wait_ms });
 
         self.read(blocking, &|reader| {
-            let hides_keys = node.may_lack_keys() && node.lifecycle().hides_restored_keys();
+            let hides_keys = node.may_lack_keys() && node.state().lifecycle.hides_restored_keys();
             let mut store = lock_in_order(node)?;
             reader.changes = store.changes.count();
             if hides_keys {
@@ -356,7 +356,7 @@ fn lock_for_keys<'a>(node: &'a Node, keys: &[String]) -> StoreForKeys<'a> {
 
     // A key that was restored from the snapshot may have been deleted by peers since. While the
     // node hides restored keys for that reason, a key has arrived only if this node has written it.
-    let needs_own_write = node.lifecycle().hides_restored_keys();
+    let needs_own_write = node.state().lifecycle.hides_restored_keys();
     let store = node.store();
     let is_own = |key| store.entry(key).is_some_and(|entry| entry.version.node() == store.node());
     let has_arrived =

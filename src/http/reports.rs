@@ -45,7 +45,7 @@ pub fn stats(node: &Node, format: TextFormat) -> Response {
 }
 
 pub fn peers(node: &Node, format: TextFormat) -> Response {
-    Response::text(node::peers_text(&node.members(), format, node.uptime_ms()), format)
+    Response::text(node::peers_text(&node.state().members, format, node.uptime_ms()), format)
 }
 
 pub fn problems(node: &Node, format: TextFormat) -> Response {
@@ -57,7 +57,7 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
 
     // Pipelines gate on the body, so a map that is only nearly full stays out of it.
     let room = if problems.has(ProblemKind::Full) { None } else { note_on_room(node) };
-    let lacks_map = node.lifecycle().claim(node.uptime_ms()) != Claim::Whole;
+    let lacks_map = node.state().lifecycle.claim(node.uptime_ms()) != Claim::Whole;
     Response { room, lacks_map, ..Response::text(body, format) }
 }
 

@@ -90,9 +90,9 @@ fn write_front(out: &mut String, node: &Node) -> Result<(), Pause> {
     page::write_latest(out, store.as_deref(), &node.pod_names(), wall_ms());
     drop(store);
 
-    let members = node.members();
-    page::write_peers(out, &members, &node.pod_names(), node.uptime_ms());
-    drop(members);
+    let state = node.state();
+    page::write_peers(out, &state.members, &node.pod_names(), node.uptime_ms());
+    drop(state);
 
     let delays = *lock(&node.metrics.propagation_delays);
     page::write_delays(out, &delays);
@@ -109,7 +109,7 @@ fn lock_in_order(node: &Node) -> Result<Option<LockedStore<'_>>, Pause> {
 
 /// `None` while the store has keys from a snapshot that peers may have deleted.
 fn lock_with_latest_writes(node: &Node) -> Result<Option<LockedStore<'_>>, Pause> {
-    if node.lifecycle().hides_restored_keys() {
+    if node.state().lifecycle.hides_restored_keys() {
         return Ok(None);
     }
 

@@ -2,6 +2,7 @@
 //! *member* is an address at which this node contacts a peer.
 
 use crate::api::{TextFormat, json};
+use crate::core::gossip::group;
 use crate::core::gossip::{Member, Members, ReplicaCount, Replication};
 
 /// The most peers that a message names.
@@ -44,7 +45,7 @@ pub fn describe_missing_replicas(
     if members.listed().next().is_none() {
         return "no other pod is known so far".to_owned();
     }
-    if let Some(reason) = members.why_incomplete() {
+    if let Some(reason) = group::why_incomplete(members) {
         return format!("the list of pods may be incomplete: {reason}");
     }
 

@@ -12,7 +12,7 @@ use super::warnings::{describe_missing_keys, describe_offset};
 use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
 use crate::config::Host;
-use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, Member, Members, Shortfall};
+use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, Member, Members, Shortfall};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A change that has been due for this long, and is not on disk, is a problem.
@@ -24,18 +24,20 @@ const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 /// The current problems of the node.
 pub fn problems(node: &Node) -> ProblemList {
     let store = node.store();
-    let clock_fault = ClockFault::find(&node.members(), &store, wall_ms());
+    let clock_fault = ClockFault::find(&node.state().members, &store, wall_ms());
     let oldest_record_age_ms = store.oldest_record_age_ms(wall_ms());
     drop(store);
 
     let lack_of_room = find_lack_of_room(node);
     let overdue_save =
         node.is_save_overdue.load(Relaxed).then(|| describe_overdue_save(node)).flatten();
-    let members = node.members();
+    let state = node.state();
+    let members = &state.members;
     let uptime_ms = node.uptime_ms();
     let inspection = Inspection {
         node,
-        members: &members,
+        state: &state,
+        members,
         lack_of_room,
         clock_fault,
         oldest_record_age_ms,
@@ -101,8 +103,9 @@ pub fn describe_overdue_save(node: &Node) -> Option<String> {
 }
 
 /// Says that the second Service has listed nobody for longer than DNS lags, and for how long.
-pub fn describe_none_ready(node: &Node, members: &Members) -> Option<(String, u64)> {
-    let lasted_ms = node.lifecycle().none_ready_for_ms(members)?;
+pub fn describe_none_ready(node: &Node, state: &GossipState) -> Option<(String, u64)> {
+    let GossipState { members, lifecycle, .. } = state;
+    let lasted_ms = lifecycle.none_ready_for_ms(members)?;
     if lasted_ms < members.discovery.lag_ms().min(MAX_NONE_READY_MS) {
         return None;
     }
@@ -143,6 +146,7 @@ impl Symptom {
 /// One look at a node.
 struct Inspection<'a> {
     node: &'a Node,
+    state: &'a GossipState,
     members: &'a Members,
     lack_of_room: Option<Symptom>,
     clock_fault: Option<ClockFault>,
@@ -204,12 +208,12 @@ impl Inspection<'_> {
     }
 
     fn none_ready(&self) -> Option<Symptom> {
-        let (seen, lasted_ms) = describe_none_ready(self.node, self.members)?;
+        let (seen, lasted_ms) = describe_none_ready(self.node, self.state)?;
         Some(Symptom::pending_for(MAX_NONE_READY_MS.saturating_sub(lasted_ms), seen))
     }
 
     fn held_back(&self) -> Option<Symptom> {
-        let lifecycle = self.node.lifecycle();
+        let lifecycle = &self.state.lifecycle;
         let since_ms = lifecycle.held_back_since_ms(self.members, self.uptime_ms)?;
         let reason = lifecycle.not_ready_reason(self.members, self.uptime_ms)?;
         Some(self.problem_once_lasting(since_ms, format!("not ready: {reason}")))
@@ -241,7 +245,7 @@ impl Inspection<'_> {
     }
 
     fn refused(&self) -> Option<Symptom> {
-        let blocks_readiness = self.node.lifecycle().is_refused(self.members);
+        let blocks_readiness = self.state.lifecycle.is_refused(self.members);
         if !blocks_readiness {
             return self.failing_peers("refused by", is_refusing);
         }
@@ -253,7 +257,7 @@ impl Inspection<'_> {
     }
 
     fn keys_missing(&self) -> Option<Symptom> {
-        let lifecycle = self.node.lifecycle();
+        let lifecycle = &self.state.lifecycle;
         let seen = describe_missing_keys(lifecycle.degraded_cause()?);
         let (shortfall, left_ms) =
             lifecycle.shortfall(self.members, self.oldest_record_age_ms, self.uptime_ms)?;
@@ -276,7 +280,7 @@ impl Inspection<'_> {
     }
 
     fn full(&self) -> Option<Symptom> {
-        let larger_pod = describe_larger_pod(self.members, &self.node.lifecycle());
+        let larger_pod = describe_larger_pod(self.state);
         larger_pod.map(Symptom::Problem).or_else(|| self.lack_of_room.clone())
     }
 
@@ -463,7 +467,7 @@ mod tests {
 
     /// Returns the list of problems after the look-up.
     fn look_up(node: &Node, name: usize, answer: Resolution, at_s: u64) -> String {
-        node.members().record_look_up(name, answer, at_s * 1000);
+        node.state().members.record_look_up(name, answer, at_s * 1000);
         problems(node).text()
     }
 

@@ -2,7 +2,7 @@
 
 use crate::api::units::readable_size;
 use crate::api::{ProblemKind, Response};
-use crate::core::gossip::{LargerPod, Lifecycle, Members};
+use crate::core::gossip::{GossipState, LargerPod};
 use crate::sys::limiter::Limiter;
 
 /// A full map stays full for long, and each line has the whole account.
@@ -29,17 +29,17 @@ pub(super) fn warn_of_refused_records(account: impl FnOnce() -> String) {
 }
 
 /// Warns at once of a stalled roll-out, since a startup probe may soon kill the process.
-pub(super) fn warn_of_larger_pod(members: &Members, lifecycle: &Lifecycle) {
+pub(super) fn warn_of_larger_pod(state: &GossipState) {
     static LOG: Limiter = Limiter::new(LINES_A_MINUTE);
 
-    let Some(seen) = describe_larger_pod(members, lifecycle) else { return };
+    let Some(seen) = describe_larger_pod(state) else { return };
     let remedy = ProblemKind::Full.remedy();
     LOG.warn(format_args!("{seen}; {remedy}, or set READY_TIMEOUT to go on without those keys"));
 }
 
 /// Names the pod that keeps this node from becoming ready by its size, if there is one.
-pub(super) fn describe_larger_pod(members: &Members, lifecycle: &Lifecycle) -> Option<String> {
-    let LargerPod { address, size, .. } = lifecycle.outgrown_by(members)?;
+pub(super) fn describe_larger_pod(state: &GossipState) -> Option<String> {
+    let LargerPod { address, size, .. } = state.lifecycle.outgrown_by(&state.members)?;
     Some(format!(
         "not ready, since the {} of values at {address}, whose MAX_STORE_BYTES is {}, do not fit \
          into this pod",

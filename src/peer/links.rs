@@ -6,7 +6,7 @@
 //! finished an exchange. The gossip thread does the remaining work.
 
 use crate::core::gossip::{
-    Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Orders,
+    Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Now, Orders,
     Outcome, Question, Scheduler,
 };
 use crate::core::news::{Batch, Outbox};
@@ -161,7 +161,7 @@ impl Links {
 
         if orders.have_members_changed {
             // An address that DNS has dropped may be given to another pod.
-            let addresses = node.members().addresses();
+            let addresses = node.state().members.addresses();
             state.host.kept.set_peers(&addresses);
             state.host.publish_count();
             node.recheck_confirmations();
@@ -217,7 +217,7 @@ impl LinkState {
         node.send_event(Event::Changed);
 
         Self {
-            gossip: GossipLoop::new(scheduler, Outbox::default(), &mut node.members()),
+            gossip: GossipLoop::new(scheduler, Outbox::default(), &mut node.state()),
             host: TcpHost { node: node.clone(), kept: KeptConnections::new(), frame: Vec::new() },
         }
     }
@@ -228,8 +228,8 @@ impl GossipHost for TcpHost {
         self.node.uptime_ms()
     }
 
-    fn is_isolated(&self) -> bool {
-        self.node.recovery().is_isolated(self.node.now())
+    fn now(&self) -> Now {
+        self.node.now()
     }
 
     fn take_events(&mut self) -> Vec<Event> {
@@ -241,8 +241,8 @@ impl GossipHost for TcpHost {
         action(&self.node.shared_store.lock())
     }
 
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_>) -> T) -> T {
-        self.node.with_state(action)
+    fn with_state<T>(&mut self, action: impl FnOnce(&mut GossipState) -> T) -> T {
+        action(&mut self.node.state())
     }
 
     fn awaited(&self) -> Option<Question> {

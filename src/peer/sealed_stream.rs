@@ -195,7 +195,7 @@ impl SealedStream {
         // become ready. So a starting node begins new sessions until the call's random bytes happen
         // to contain a line feed.
         let is_call = matches!(self.session.state(), New(_));
-        let needs_line_feed = is_call && !socket.node.lifecycle().is_ready();
+        let needs_line_feed = is_call && !socket.node.state().lifecycle.is_ready();
         loop {
             let length = self.session.seal(payload, &mut self.frame)?;
             let frame = &self.frame[..length];

@@ -11,6 +11,7 @@ use crate::core::gossip::Epoch;
 use crate::node::{Counter, Node};
 use crate::peer::buffers::KernelBuffers;
 use crate::sys::send_queue::unacknowledged_bytes;
+use crate::sys::sync::lock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
@@ -251,7 +252,7 @@ impl PeerSocket {
 
     /// Vouches for what has been read so far, unless the socket is stale.
     pub fn check_input(&self) -> io::Result<Fresh> {
-        let checked = self.node.recovery().check_input(self.epoch, self.node.uptime_ms());
+        let checked = lock(&self.node.halts).check_input(self.epoch, self.node.uptime_ms());
         checked.map_err(io::Error::other)
     }
 }

@@ -11,6 +11,7 @@ use crate::support::{
     isolated_member, keys_in, member, new_recovery, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
+use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
     Bucket, Claim, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members,
     NodeRevision, Recovery, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS, Version,
@@ -46,7 +47,13 @@ impl Restored {
     /// Records an exchange that this node opened. DNS lists the nodes 2 and 4.
     fn record(&mut self, members: &mut Members, summary: &Summary) {
         members.set_listed(&[to_address(2), to_address(4)], 0);
-        self.recovery.record_exchange(members, summary.peer.map(to_address), summary, 0);
+        self.recovery.record_exchange(
+            members,
+            &LoneLookUps::default(),
+            summary.peer.map(to_address),
+            summary,
+            0,
+        );
     }
 }
 
@@ -366,7 +373,13 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
         let (_, mut witness) = node_and_witness(3);
         let identity = identity_at(&mut recovery, uptime_ms);
         let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
-        recovery.record_exchange(&mut Members::default(), None, &outcome.responder, uptime_ms);
+        recovery.record_exchange(
+            &mut Members::default(),
+            &LoneLookUps::default(),
+            None,
+            &outcome.responder,
+            uptime_ms,
+        );
 
         assert_eq!([restored.live(), witness.live()], [3, 2]);
     }
@@ -412,7 +425,13 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
         let starting = Identity { claim: Claim::Starting, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
-        recovery.record_exchange(&mut members, Some(to_address(4)), &summary, uptime_ms);
+        recovery.record_exchange(
+            &mut members,
+            &LoneLookUps::default(),
+            Some(to_address(4)),
+            &summary,
+            uptime_ms,
+        );
 
         assert_eq!(newcomer.live(), keys_sent);
     }

@@ -1,6 +1,7 @@
 //! Finds a clock that does harm: one that makes values expire at the wrong time, or makes an
 //! earlier write beat a later one.
 
+use super::group;
 use super::members::Members;
 use crate::core::store::Store;
 
@@ -31,7 +32,7 @@ impl ClockFault {
     /// The fault to mend first, if there is any. A wrong clock comes before the versions that it
     /// has caused.
     pub fn find(members: &Members, store: &Store, wall_ms: u64) -> Option<Self> {
-        let offset_ms = members.listed_clock_offset_ms();
+        let offset_ms = group::listed_clock_offset_ms(members);
         if offset_ms >= CLOCK_WARNING_MS {
             return Some(Self::ListedPeer { offset_ms });
         }

@@ -8,6 +8,7 @@
 //! A [deletion](super::deletion) of a key that this node lacks asks for more: a holder must also have
 //! given us all its entries, in a call that began after the request.
 
+use super::group;
 use super::member::{Member, Question};
 use super::members::Members;
 use std::net::SocketAddr;
@@ -74,7 +75,7 @@ impl<'a> Holders<'a> {
 
         let members = self.members;
         let discovery = &members.discovery;
-        let is_list_known = members.why_incomplete().is_none() && discovery.is_fresh(now_ms);
+        let is_list_known = group::why_incomplete(members).is_none() && discovery.is_fresh(now_ms);
         if members.listed().next().is_none() {
             return is_list_known && discovery.lists_us();
         }
@@ -87,7 +88,7 @@ impl<'a> Holders<'a> {
             self.include(member) || is_starting
         };
         let reaches_peer = members.all().iter().any(is_reached);
-        is_list_known && (reaches_peer || members.have_all_left(now_ms))
+        is_list_known && (reaches_peer || group::may_confirm_alone(members, now_ms))
     }
 
     /// How many other nodes count as holders, if `wanted` are needed.
@@ -209,7 +210,7 @@ impl<'a> Holders<'a> {
         } else {
             discovery.omits_us()
         };
-        let is_new = now_ms < self.members.admitted_ms().unwrap_or(0) + discovery.lag_ms();
+        let is_new = now_ms < self.members.admitted_ms.unwrap_or(0) + discovery.lag_ms();
         omits_us && is_new && discovery.may_lag()
     }
 

@@ -12,6 +12,7 @@
 //! they all adopt the state of the node that was degraded first, since the later nodes may never
 //! have seen the pods that it failed to reach.
 
+use super::group;
 use super::member::{Member, Process, Release};
 use super::members::Members;
 use crate::core::wire::Claim;
@@ -94,7 +95,7 @@ impl Degraded {
     /// left before the node reached it. Peers must hear of this: a newer node may never see that
     /// pod, and would conclude that there is no map.
     pub fn while_waiting(members: &Members, now_ms: u64) -> Option<Self> {
-        let is_map_out_of_reach = members.has_missed_pod() || misses_serving_pod(members);
+        let is_map_out_of_reach = members.has_missed_pod || misses_serving_pod(members);
 
         let grounds = Grounds::Found(Cause::UnreachedPod);
         is_map_out_of_reach.then_some(Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS })
@@ -159,12 +160,13 @@ impl Degraded {
             }
             self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);
         }
-        if self.awaits_listed_pods() && members.has_missed_pod() {
+        if self.awaits_listed_pods() && members.has_missed_pod {
             self.grounds = Grounds::Found(Cause::MissedPod);
         }
 
         let is_nothing_elsewhere = self.awaits_listed_pods() && !has_unread_files(members);
-        let is_complete = members.are_all_compared() && (has_restored_map || is_nothing_elsewhere);
+        let is_complete =
+            group::are_all_compared(members) && (has_restored_map || is_nothing_elsewhere);
 
         if fetched_processes(members).any(|process| self.is_ended_by(process)) {
             Some(End::MapFetched)
@@ -201,17 +203,17 @@ impl Degraded {
 /// Why a node that has fetched the map from nobody may lack keys, if it may.
 fn find_cause(members: &Members) -> Option<Cause> {
     let is_any_unreached = members.listed().any(|member| !member.is_compared());
-    let is_any_serving = members.unreached_serving().next().is_some();
+    let is_any_serving = group::unreached_serving(members).next().is_some();
 
     // After an outdated answer, the node would not notice that an unreached pod is deleted.
-    let may_go_unnoticed = is_any_unreached && !members.is_list_credible();
-    if members.has_missed_pod() || is_any_serving || may_go_unnoticed {
+    let may_go_unnoticed = is_any_unreached && !group::is_list_credible(members);
+    if members.has_missed_pod || is_any_serving || may_go_unnoticed {
         Some(Cause::MissedPod)
     } else if is_any_unreached {
         Some(Cause::UnreachedPod)
     } else if has_unread_files(members) {
         Some(Cause::UnreadFiles)
-    } else if members.discovery.is_silent() && !members.are_all_compared() {
+    } else if members.discovery.is_silent() && !group::are_all_compared(members) {
         Some(Cause::SilentDns)
     } else {
         None

@@ -5,8 +5,9 @@
 //! time left, it stays for the pod that replaces it, but takes no more writes.
 
 use super::confirmations::Holders;
-use super::lifecycle::Lifecycle;
+use super::group;
 use super::members::Members;
+use super::state::GossipState;
 use crate::core::store::Store;
 
 /// How long the hand-over of a pod that has always been alone goes on. After an eviction, the
@@ -56,11 +57,11 @@ pub enum Exit {
 impl Drain {
     pub fn begin(
         store: &mut Store,
-        members: &mut Members,
-        lifecycle: &mut Lifecycle,
+        state: &mut GossipState,
         uptime_ms: u64,
         timeout_ms: u64,
     ) -> Self {
+        let GossipState { members, lifecycle, .. } = state;
         store.begin_drain();
         members.drain();
         lifecycle.begin_drain();
@@ -127,7 +128,7 @@ impl Drain {
             Some(Exit::NothingToHandOver)
         } else if Holders::of(members, revision).have_taken_over() {
             Some(Exit::HandedOver)
-        } else if is_list_current && !members.has_known_others() && !awaits_successor {
+        } else if is_list_current && group::may_exit_alone(members) && !awaits_successor {
             Some(Exit::Alone)
         } else if elapsed_ms >= self.timeout_ms {
             Some(Exit::TimedOut)
@@ -162,7 +163,7 @@ mod tests {
     use super::*;
     use crate::at_port;
     use crate::core::exchange::{Completeness, Summary};
-    use crate::core::gossip::ReadyTimeout;
+    use crate::core::gossip::{NodeSettings, ReadyTimeout};
     use crate::core::store::Limits;
 
     /// A node whose drain began at 7 s, and may take 5 s.
@@ -180,11 +181,18 @@ mod tests {
                 let _ = store.put("key", [1].into(), None, 1_000);
             }
 
-            let mut members = Members::default();
-            members.set_listed(&Vec::from_iter(peers.iter().copied().map(at_port)), 0);
+            let settings = NodeSettings {
+                cluster: "default".into(),
+                pod_name: None,
+                tombstone_ttl_ms: limits.tombstone_ttl_ms,
+                ready_timeout: ReadyTimeout::Extensible(10_000),
+                is_guest: false,
+            };
+            let mut state = GossipState::new(settings, Members::default().discovery);
+            state.members.set_listed(&Vec::from_iter(peers.iter().copied().map(at_port)), 0);
 
-            let mut life = Lifecycle::new(ReadyTimeout::Extensible(10_000));
-            let drain = Drain::begin(&mut store, &mut members, &mut life, 7_000, 5_000);
+            let drain = Drain::begin(&mut store, &mut state, 7_000, 5_000);
+            let GossipState { members, lifecycle: life, .. } = state;
             assert!(life.not_ready_reason(&members, 0).is_some_and(|why| why.starts_with("drain")));
             Self { drain, store, members }
         }

@@ -7,9 +7,10 @@
 
 use super::calls::MIN_TIMEOUT_MS;
 use super::events::Event;
+use super::isolation::{LastComplete, Now};
 use super::lifecycle::Ready;
 use super::member::Question;
-use super::members::{Members, TableChange};
+use super::members::TableChange;
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
 use super::state::GossipState;
 use crate::core::exchange::ExchangeKind;
@@ -39,6 +40,9 @@ pub struct GossipLoop {
     scheduler: Scheduler,
     outbox: Outbox,
     batching: Batching,
+    /// A copy from the latest run, so that sending a write need not lock the state. Every call ends
+    /// with a run.
+    last_complete: LastComplete,
     /// The batch being sent. It is reused, since allocating costs more than sending.
     batch: Batch,
     /// When to go on with a peer that could not be sent all of its news.
@@ -51,16 +55,15 @@ pub struct GossipLoop {
 pub trait GossipHost {
     fn uptime_ms(&self) -> u64;
 
-    /// Whether the node has been out of touch for so long that it may have missed deletions.
-    fn is_isolated(&self) -> bool;
+    fn now(&self) -> Now;
 
     fn take_events(&mut self) -> Vec<Event>;
 
     /// Runs `action` while the store is locked.
     fn with_store<T>(&mut self, action: impl FnOnce(&Store) -> T) -> T;
 
-    /// Runs `action` while all parts of the state are locked.
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_>) -> T) -> T;
+    /// Runs `action` while the state is locked.
+    fn with_state<T>(&mut self, action: impl FnOnce(&mut GossipState) -> T) -> T;
 
     /// What the writes that wait for replicas need of the members, if any write waits.
     fn awaited(&self) -> Option<Question>;
@@ -110,13 +113,14 @@ pub struct Call {
 
 // Sending news.
 impl GossipLoop {
-    pub fn new(scheduler: Scheduler, outbox: Outbox, members: &mut Members) -> Self {
+    pub fn new(scheduler: Scheduler, outbox: Outbox, state: &mut GossipState) -> Self {
         // After a panic, a new loop finds a table that is filled already.
-        members.note_change(TableChange::Addresses);
+        state.members.note_change(TableChange::Addresses);
         Self {
             scheduler,
             outbox,
             batching: Batching::default(),
+            last_complete: state.recovery.last_complete,
             batch: Batch::default(),
             resend_at_ms: None,
             gossip_wakes_at_ms: 0,
@@ -142,7 +146,7 @@ impl GossipLoop {
     /// Sends a peer its news before an exchange takes over its link, so that the exchange finds the
     /// maps equal.
     pub fn lend_link(&mut self, host: &mut impl GossipHost, peer: SocketAddr) {
-        let may_send = host.has_link(peer) && !host.is_isolated();
+        let may_send = host.has_link(peer) && !self.last_complete.is_isolated(host.now());
         if may_send && self.send_batches(host, peer).is_err() {
             self.outbox.note_lost_link(peer);
         }
@@ -169,7 +173,7 @@ impl GossipLoop {
         }
 
         // An isolated node's entries may have been deleted elsewhere, so they are compared first.
-        let is_isolated = host.is_isolated();
+        let is_isolated = self.last_complete.is_isolated(host.now());
         for peer in peers {
             if !host.has_link(peer) || is_isolated {
                 self.outbox.note_missing_link(peer);
@@ -224,7 +228,7 @@ impl GossipLoop {
     /// The whole loop has to run only if some news has found no link.
     fn orders_after_sending(&mut self, host: &mut impl GossipHost) -> Orders {
         let needs_call = self.outbox.has_unserved()
-            && host.with_state(|state| want_unserved(state.members, &mut self.outbox));
+            && host.with_state(|state| want_unserved(&mut state.members, &mut self.outbox));
         if needs_call {
             return self.run(host);
         }
@@ -274,8 +278,8 @@ impl GossipLoop {
         let drained_revision =
             host.with_store(|store| store.is_draining().then(|| store.hand_over_revision()));
         let awaited = host.awaited();
-        host.with_state(|mut state| {
-            self.follow_waiting(&mut state, drained_revision, awaited, now_ms);
+        host.with_state(|state| {
+            self.follow_waiting(state, drained_revision, awaited, now_ms);
             self.choose_calls(state, &mut orders, now_ms);
         });
         orders
@@ -284,11 +288,13 @@ impl GossipLoop {
     fn take_in(
         &mut self,
         events: Vec<Event>,
-        mut state: GossipState<'_>,
+        state: &mut GossipState,
         orders: &mut Orders,
         now_ms: u64,
     ) {
-        let members = &mut *state.members;
+        self.last_complete = state.recovery.last_complete;
+
+        let members = &mut state.members;
         let outbox = &mut self.outbox;
         for event in events {
             self.scheduler.handle(event, members, outbox, now_ms);
@@ -314,12 +320,12 @@ impl GossipLoop {
 
     fn follow_waiting(
         &mut self,
-        state: &mut GossipState<'_>,
+        state: &mut GossipState,
         drained_revision: Option<u64>,
         awaited: Option<Question>,
         now_ms: u64,
     ) {
-        let GossipState { members, lifecycle, recovery } = state;
+        let GossipState { members, lifecycle, recovery, .. } = state;
         let waiting = if lifecycle.is_draining() || recovery.keeps_peers_waiting(now_ms) {
             Waiting::LastChance
         } else if awaited.is_some() || lifecycle.is_searching() {
@@ -333,7 +339,7 @@ impl GossipLoop {
         self.scheduler.follow_waiting(waiting, question, members, now_ms);
     }
 
-    fn choose_calls(&mut self, state: GossipState<'_>, orders: &mut Orders, now_ms: u64) {
+    fn choose_calls(&mut self, state: &mut GossipState, orders: &mut Orders, now_ms: u64) {
         let GossipState { members, lifecycle, .. } = state;
         let knew_of_news = self.scheduler.knows_of_news();
         let scheduled_ms = loop {

@@ -1,5 +1,4 @@
-//! The two ways in which a node notices that it may have missed deletions. Both are parts of
-//! [`Recovery`](super::Recovery).
+//! The two ways in which a node notices that it may have missed deletions.
 //!
 //! A node is *isolated* if it was cut off for so long that its peers may have purged tombstones
 //! which the node has never seen.
@@ -8,9 +7,10 @@
 //! that waited in its sockets meanwhile look like fresh writes, although their keys may have been
 //! deleted and purged since.
 
+use crate::core::exchange::Fresh;
 use std::fmt;
 
-/// A running process calls [`Recovery::heartbeat`](super::Recovery::heartbeat) at least this often.
+/// A running process calls [`Halts::heartbeat`] at least this often.
 pub const HEARTBEAT_MS: u64 = 1_000;
 
 /// A longer gap between two heartbeats means that the process was halted.
@@ -35,7 +35,7 @@ pub struct Epoch {
 
 impl Epoch {
     /// Whether calls that queued up during the halt may still be waiting to be accepted.
-    pub(super) fn has_just_begun(self, uptime_ms: u64) -> bool {
+    fn has_just_begun(self, uptime_ms: u64) -> bool {
         uptime_ms < self.began_at_uptime_ms + BACKLOG_WINDOW_MS
     }
 }
@@ -54,51 +54,77 @@ impl std::error::Error for Halted {}
 
 /// When our latest complete call to a replica began. Its start counts and not its end,
 /// because a halted process may read the last message much later.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(super) struct LastComplete {
     /// By our uptime, which never jumps. `None` if there was no such exchange yet.
     uptime_ms: Option<u64>,
     /// By the wall clock, which also runs while the machine is suspended.
     wall_ms: u64,
+    /// The shortest tombstone TTL in the group as of that exchange. The other pods may go by it
+    /// during our absence, whatever our own is.
+    pub shortest_ttl_ms: u64,
 }
 
 impl LastComplete {
+    pub fn never(shortest_ttl_ms: u64) -> Self {
+        Self { uptime_ms: None, wall_ms: 0, shortest_ttl_ms }
+    }
+
     /// Records a complete exchange. Concurrent exchanges may end in any order.
     pub fn record(&mut self, began_at_uptime_ms: u64, began_at_wall_ms: u64) {
         let is_latest = self.uptime_ms.is_none_or(|last_ms| last_ms <= began_at_uptime_ms);
         if is_latest {
-            *self = Self { uptime_ms: Some(began_at_uptime_ms), wall_ms: began_at_wall_ms };
+            *self =
+                Self { uptime_ms: Some(began_at_uptime_ms), wall_ms: began_at_wall_ms, ..*self };
         }
     }
 
     /// Whether no exchange was completed within half of the tombstone TTL. It is enough that one of
     /// the two clocks says so, since a false alarm does no harm.
-    pub fn is_isolated(self, now: Now, tombstone_ttl_ms: u64) -> bool {
+    pub fn is_isolated(self, now: Now) -> bool {
         let Some(began_at_uptime_ms) = self.uptime_ms else { return true };
 
         let by_uptime_ms = now.uptime_ms.saturating_sub(began_at_uptime_ms);
         let by_wall_clock_ms = now.wall_ms.saturating_sub(self.wall_ms);
         let passed_ms = by_uptime_ms.max(by_wall_clock_ms);
-        passed_ms > tombstone_ttl_ms / 2
+        passed_ms > self.shortest_ttl_ms / 2
     }
 }
 
 /// Finds halts as gaps between heartbeats. All times are uptimes.
-#[derive(Clone, Default)]
-pub(super) struct Halts {
+#[derive(Default)]
+pub struct Halts {
     last_heartbeat_ms: u64,
     epoch: Epoch,
 }
 
 impl Halts {
-    /// Records a heartbeat, and returns the current epoch.
-    pub fn observe(&mut self, uptime_ms: u64) -> Epoch {
+    /// Notes that the process is running, and returns the epoch of a connection that opens now.
+    /// Without heartbeats the node takes every pause for a halt, and closes its connections.
+    pub fn heartbeat(&mut self, uptime_ms: u64) -> Epoch {
         if uptime_ms > self.last_heartbeat_ms + MAX_HEARTBEAT_GAP_MS {
             self.epoch = Epoch { began_at_uptime_ms: uptime_ms };
         }
         self.last_heartbeat_ms = self.last_heartbeat_ms.max(uptime_ms);
 
         self.epoch
+    }
+
+    /// Returns the epoch of a call that a listener has just accepted. `listener` is the epoch of
+    /// that listener's previous call, and is updated.
+    ///
+    /// After an error, close this call and all others in the accept queue: they may have arrived
+    /// during the halt.
+    pub fn accept(&mut self, listener: &mut Epoch, uptime_ms: u64) -> Result<Epoch, Halted> {
+        let epoch = self.heartbeat(uptime_ms);
+        let is_first_since_halt = std::mem::replace(listener, epoch) != epoch;
+
+        if is_first_since_halt && epoch.has_just_begun(uptime_ms) { Err(Halted) } else { Ok(epoch) }
+    }
+
+    /// Vouches for what has just been read from a connection of this epoch.
+    pub fn check_input(&mut self, connection: Epoch, uptime_ms: u64) -> Result<Fresh, Halted> {
+        if self.heartbeat(uptime_ms) == connection { Ok(Fresh::CHECKED) } else { Err(Halted) }
     }
 }
 
@@ -114,38 +140,38 @@ mod tests {
 
     #[test]
     fn half_of_the_tombstone_ttl_without_a_peer_isolates_a_node() {
-        let mut last = LastComplete::default();
-        assert!(last.is_isolated(at(5, 0), TTL_MS), "it never had a peer");
+        let mut last = LastComplete::never(TTL_MS);
+        assert!(last.is_isolated(at(5, 0)), "it never had a peer");
 
         last.record(1_000, 0);
-        assert!(!last.is_isolated(at(1_050, 0), TTL_MS));
-        assert!(last.is_isolated(at(1_051, 0), TTL_MS));
-        assert!(!last.is_isolated(at(999, 0), TTL_MS), "another thread read the clock later");
+        assert!(!last.is_isolated(at(1_050, 0)));
+        assert!(last.is_isolated(at(1_051, 0)));
+        assert!(!last.is_isolated(at(999, 0)), "another thread read the clock later");
     }
 
     #[test]
     fn an_exchange_that_began_before_an_isolation_does_not_end_it() {
-        let mut last = LastComplete::default();
+        let mut last = LastComplete::never(TTL_MS);
         last.record(1_000, 0);
         last.record(1_010, 0);
         last.record(1_005, 0);
-        assert!(!last.is_isolated(at(1_060, 0), TTL_MS), "the latest counts, whichever ends last");
-        assert!(last.is_isolated(at(9_000, 0), TTL_MS));
+        assert!(!last.is_isolated(at(1_060, 0)), "the latest counts, whichever ends last");
+        assert!(last.is_isolated(at(9_000, 0)));
 
         last.record(1_011, 0);
-        assert!(last.is_isolated(at(9_000, 0), TTL_MS), "its last message was only read now");
+        assert!(last.is_isolated(at(9_000, 0)), "its last message was only read now");
 
         last.record(8_999, 0);
-        assert!(!last.is_isolated(at(9_000, 0), TTL_MS));
+        assert!(!last.is_isolated(at(9_000, 0)));
     }
 
     #[test]
     fn a_machine_that_was_suspended_is_isolated() {
-        let mut last = LastComplete::default();
+        let mut last = LastComplete::never(TTL_MS);
         last.record(1_000, 70_000);
 
-        assert!(!last.is_isolated(at(1_001, 70_050), TTL_MS));
-        assert!(last.is_isolated(at(1_001, 70_051), TTL_MS));
-        assert!(!last.is_isolated(at(1_001, 5), TTL_MS), "its clock was set back");
+        assert!(!last.is_isolated(at(1_001, 70_050)));
+        assert!(last.is_isolated(at(1_001, 70_051)));
+        assert!(!last.is_isolated(at(1_001, 5)), "its clock was set back");
     }
 }

@@ -1,8 +1,8 @@
 //! Membership and scheduling: which peers exist, which to call and when, and which of our writes
 //! each is known to hold.
 //!
-//! [`Members`] is the one table of peers, which all threads share under a lock. [`GossipState`]
-//! keeps that table in step with the node's own state. The [`Scheduler`] decides from the table whom
+//! [`GossipState`] is all that a node knows besides its store, and all threads share it under one
+//! lock. Its [`Members`] are the table of peers. The [`Scheduler`] decides from that table whom
 //! to call, and the [`GossipLoop`] drives the scheduler and pushes fresh writes to peers.
 //!
 //! Throughout this folder, time is the uptime of the process in milliseconds.
@@ -16,7 +16,7 @@ mod join;
 mod departures;
 mod members;
 mod tombstone_ttls;
-mod store_upkeep;
+pub mod group;
 mod hearsay;
 mod confirmations;
 mod deletion;
@@ -30,6 +30,7 @@ mod isolation;
 mod recovery;
 mod drain;
 mod state;
+mod store_upkeep;
 
 // Whom to call, and when.
 mod gossip_loop;
@@ -47,11 +48,12 @@ pub use discovery::{Discovery, Environment, NameKind, Resolution, dns_lag_ms};
 pub use drain::{Drain, DrainPhase, Exit};
 pub use events::{Event, Outcome};
 pub use gossip_loop::{Batching, Call, GossipHost, GossipLoop, LinkClosed, LinkStatus, Orders};
+pub use group::LargerPod;
 pub use hearsay::answer_about_peers;
-pub use isolation::{Epoch, HEARTBEAT_MS, Halted, Now};
+pub use isolation::{Epoch, HEARTBEAT_MS, Halted, Halts, Now};
 pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use member::{Failure, Member, Process, Question, SETTLED_MS};
-pub use members::{LargerPod, Members};
+pub use members::Members;
 pub use own_address::is_own_address;
 pub use recovery::{MAX_FORMER_IDS, NodeSettings, Recovery};
 pub use scheduler::{Action, Scheduler, Waiting};

@@ -10,10 +10,11 @@
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
 //! fresh file may come from a node that was cut off for days.
 
-use super::isolation::{Epoch, Halted, Halts, LastComplete, Now};
-use super::lifecycle::Lifecycle;
+use super::group::{self, LoneLookUps};
+use super::isolation::{LastComplete, Now};
+use super::lifecycle::{Lifecycle, ReadyTimeout};
 use super::members::Members;
-use crate::core::exchange::{Completeness, Fresh, Identity, ResponderTrust, Summary};
+use crate::core::exchange::{Completeness, Identity, ResponderTrust, Summary};
 use crate::core::store::{NodeRevision, SaveInterval, Store, Version};
 use crate::core::wire::WIRE_VERSIONS;
 use std::net::SocketAddr;
@@ -38,11 +39,7 @@ const MAX_BYSTANDERS: usize = 64;
 #[derive(Clone)]
 pub struct Recovery {
     settings: NodeSettings,
-    last_complete: LastComplete,
-    /// The shortest tombstone TTL in the group as of that exchange. The other pods may go by it
-    /// during our absence, whatever our own is.
-    shortest_ttl_ms: u64,
-    halts: Halts,
+    pub(super) last_complete: LastComplete,
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
     former_ids: Vec<NodeRevision>,
@@ -51,12 +48,13 @@ pub struct Recovery {
     state: State,
 }
 
-/// The settings that a node tells its peers.
 #[derive(Clone)]
 pub struct NodeSettings {
     pub cluster: Box<str>,
     pub pod_name: Option<Box<str>>,
     pub tombstone_ttl_ms: u64,
+    pub ready_timeout: ReadyTimeout,
+    pub is_guest: bool,
 }
 
 #[derive(Clone)]
@@ -134,10 +132,8 @@ impl Recovery {
     /// For a node that has no past.
     pub fn new(settings: NodeSettings) -> Self {
         Self {
-            shortest_ttl_ms: settings.tombstone_ttl_ms,
+            last_complete: LastComplete::never(settings.tombstone_ttl_ms),
             settings,
-            last_complete: LastComplete::default(),
-            halts: Halts::default(),
             former_ids: Vec::new(),
             confirmed_up_to: None,
             state: State::New,
@@ -168,32 +164,9 @@ impl Recovery {
         self.confirmed_up_to = confirmed_up_to;
     }
 
-    /// Notes that the process is running, and returns the epoch of a connection that opens now.
-    /// Without heartbeats the node takes every pause for a halt, and closes its connections.
-    pub fn heartbeat(&mut self, uptime_ms: u64) -> Epoch {
-        self.halts.observe(uptime_ms)
-    }
-
-    /// Returns the epoch of a call that a listener has just accepted. `listener` is the epoch of
-    /// that listener's previous call, and is updated.
-    ///
-    /// After an error, close this call and all others in the accept queue: they may have arrived
-    /// during the halt.
-    pub fn accept(&mut self, listener: &mut Epoch, uptime_ms: u64) -> Result<Epoch, Halted> {
-        let epoch = self.heartbeat(uptime_ms);
-        let is_first_since_halt = std::mem::replace(listener, epoch) != epoch;
-
-        if is_first_since_halt && epoch.has_just_begun(uptime_ms) { Err(Halted) } else { Ok(epoch) }
-    }
-
-    /// Vouches for what has just been read from a connection of this epoch.
-    pub fn check_input(&mut self, connection: Epoch, uptime_ms: u64) -> Result<Fresh, Halted> {
-        if self.heartbeat(uptime_ms) == connection { Ok(Fresh::CHECKED) } else { Err(Halted) }
-    }
-
     /// Whether the node has completed no call to a replica within half of the tombstone TTL.
     pub fn is_isolated(&self, now: Now) -> bool {
-        self.last_complete.is_isolated(now, self.shortest_ttl_ms)
+        self.last_complete.is_isolated(now)
     }
 }
 
@@ -230,7 +203,7 @@ impl Recovery {
 
         let uptime_ms = identity.uptime_ms;
         let silence_ms = uptime_ms.saturating_sub(returning.last_exchange_ms);
-        if silence_ms > self.shortest_ttl_ms / 2 {
+        if silence_ms > self.last_complete.shortest_ttl_ms / 2 {
             // The node was cut off again before its return was over.
             returning.start_over(self.confirmed_up_to);
         }
@@ -264,6 +237,7 @@ impl Recovery {
     pub fn record_exchange(
         &mut self,
         members: &mut Members,
+        lone_look_ups: &LoneLookUps,
         called: Option<SocketAddr>,
         summary: &Summary,
         uptime_ms: u64,
@@ -277,7 +251,7 @@ impl Recovery {
         let is_in_touch = keeps_in_touch && standing != Standing::Bystander;
         if is_in_touch {
             self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
-            self.shortest_ttl_ms =
+            self.last_complete.shortest_ttl_ms =
                 members.tombstone_ttls.shortest_ms(self.settings.tombstone_ttl_ms);
         }
         if summary.is_confirmed_by_peer {
@@ -286,7 +260,9 @@ impl Recovery {
 
         let is_present = match &mut self.state {
             State::Returning(returning) => {
-                returning.record_exchange(members, standing, summary) == ReturnStatus::Over
+                let is_alone = lone_look_ups.may_purge_alone(members);
+                returning.record_exchange(members, is_alone, standing, summary)
+                    == ReturnStatus::Over
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded. A draining
@@ -421,6 +397,7 @@ impl Return {
     fn record_exchange(
         &mut self,
         members: &Members,
+        is_alone: bool,
         standing: Standing,
         summary: &Summary,
     ) -> ReturnStatus {
@@ -430,11 +407,11 @@ impl Return {
 
         // The limit on withholding starts to run only once the node can ask for verdicts, which it
         // cannot while DNS does not answer.
-        let can_ask_peers = gives_verdict || members.why_incomplete().is_none();
+        let can_ask_peers = gives_verdict || group::why_incomplete(members).is_none();
 
         // A single replica that has started from its files never gets a verdict. Its Jobs share one
         // wait, or each of them would have to wait.
-        let expects_verdicts = can_ask_peers && !members.stays_alone();
+        let expects_verdicts = can_ask_peers && !is_alone;
         if standing == Standing::Bystander && expects_verdicts {
             if !summary.is_conclusive() {
                 self.note_waiting_bystander(peer, began_ms);

@@ -14,6 +14,7 @@
 //! repair.
 
 use super::calls::{OpenCalls, Purpose};
+use super::group;
 use super::member::Member;
 use super::members::Members;
 use crate::core::news::MAX_DIRECT_PEERS;
@@ -175,8 +176,8 @@ impl Rounds {
 
         // A node that nobody calls gets news only through its own rounds.
         let longest_gap_ms = 3 * max_interval_ms / 2;
-        let is_called = members.called_ms().is_some_and(|ms| now_ms < ms + longest_gap_ms);
-        let gets_news = is_called && members.why_incomplete().is_none();
+        let is_called = members.called_ms.is_some_and(|ms| now_ms < ms + longest_gap_ms);
+        let gets_news = is_called && group::why_incomplete(members).is_none();
         let unsettled: Vec<SocketAddr> = members.unsettled().collect();
         if members.all().is_empty() || (gets_news && unsettled.is_empty()) {
             return self.plan_resting_round(members);

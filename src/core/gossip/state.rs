@@ -1,16 +1,17 @@
-//! The calls that keep a node's parts in step.
+//! What a node knows besides its store: its peers, its readiness, and whether it was away.
 //!
-//! The members, the lifecycle and the recovery are separate objects, because the sidecar reads each
-//! under a lock of its own. But most events concern all three, and a part that misses one can bring
-//! deleted keys back. So each such event is one method here, and the sidecar, the simulator and
-//! `examples/minimal.rs` all call these methods.
+//! Most events concern all three, and a part that misses one can bring deleted keys back. So each
+//! such event is one method here, and the sidecar, the simulator and `examples/minimal.rs` all call
+//! these methods.
 
+use super::discovery::{Discovery, Resolution};
+use super::group::LoneLookUps;
 use super::hearsay::{complete_identity, record_hearsay};
 use super::isolation::Now;
 use super::lifecycle::{Lifecycle, Ready};
 use super::member::Member;
 use super::members::Members;
-use super::recovery::Recovery;
+use super::recovery::{NodeSettings, Recovery};
 use crate::core::exchange::{Exchange, Identity, Summary};
 use crate::core::store::{KnownToHave, Store, key_hash};
 use std::net::SocketAddr;
@@ -18,11 +19,11 @@ use std::net::SocketAddr;
 /// The pause between two calls to a peer while the node has no room for the group's values.
 const STALLED_PAUSE_MS: u64 = 5_000;
 
-/// What a node knows besides its store, borrowed for one step.
-pub struct GossipState<'a> {
-    pub members: &'a mut Members,
-    pub lifecycle: &'a mut Lifecycle,
-    pub recovery: &'a mut Recovery,
+pub struct GossipState {
+    pub members: Members,
+    pub lifecycle: Lifecycle,
+    pub recovery: Recovery,
+    lone_look_ups: LoneLookUps,
 }
 
 /// What a call of ours has changed, as far as other threads must hear of it.
@@ -33,15 +34,46 @@ pub struct CallEffects {
     pub has_clock_jumped: bool,
 }
 
-impl GossipState<'_> {
+impl GossipState {
+    pub fn new(settings: NodeSettings, discovery: Discovery) -> Self {
+        Self {
+            members: Members::new(discovery),
+            lifecycle: Lifecycle::new(settings.ready_timeout).with_guest(settings.is_guest),
+            recovery: Recovery::new(settings),
+            lone_look_ups: LoneLookUps::default(),
+        }
+    }
+
+    /// Records a look-up of the name with this index. Returns whether its answer has changed.
+    pub fn record_look_up(&mut self, name: usize, resolution: Resolution, uptime_ms: u64) -> bool {
+        let has_changed = self.members.record_look_up(name, resolution, uptime_ms);
+        self.members.follow_acquaintances(uptime_ms);
+        self.lone_look_ups.record(&self.members, uptime_ms);
+        has_changed
+    }
+
+    pub(super) fn may_purge_alone(&self) -> bool {
+        self.lone_look_ups.may_purge_alone(&self.members)
+    }
+
+    /// See [`Lifecycle::may_lack_keys`].
+    pub fn may_lack_keys(&self, uptime_ms: u64) -> bool {
+        self.lifecycle.may_lack_keys(&self.members, uptime_ms)
+    }
+
+    /// See [`Recovery::identity`].
+    pub fn identity(&mut self, now: Now) -> Identity {
+        self.recovery.identity(&self.lifecycle, now)
+    }
+
     /// Draws the conclusions from the latest look-ups and calls. Returns the reason if the node has
     /// become ready.
     pub fn poll_readiness(&mut self, uptime_ms: u64) -> Option<Ready> {
-        if self.members.stays_alone() {
+        if self.may_purge_alone() {
             self.recovery.note_alone();
         }
 
-        let ready = self.lifecycle.poll_readiness(self.members, uptime_ms);
+        let ready = self.lifecycle.poll_readiness(&self.members, uptime_ms);
         if self.lifecycle.is_ready() {
             self.members.advance_join();
         }
@@ -50,8 +82,8 @@ impl GossipState<'_> {
 
     /// Returns what [`Exchange::initiate`] needs for a call to `peer`.
     pub fn prepare_call(&mut self, peer: SocketAddr, now: Now) -> (Identity, KnownToHave) {
-        let identity = self.recovery.identity(self.lifecycle, now);
-        let identity = complete_identity(identity, self.members, peer, now.uptime_ms);
+        let identity = self.identity(now);
+        let identity = complete_identity(identity, &self.members, peer, now.uptime_ms);
 
         (identity, self.members.known(peer))
     }
@@ -67,18 +99,23 @@ impl GossipState<'_> {
         let summary = &exchange.summary();
         let member = exchange.has_called_member().then_some(peer);
 
-        record_hearsay(exchange, self.members, peer, uptime_ms);
+        record_hearsay(exchange, &mut self.members, peer, uptime_ms);
         // The TTL of a Job that is killed would hold up the purge for an hour.
         if !self.members.has_only_joined(peer) {
             self.members.tombstone_ttls.record(peer, summary, store.expiry.own_ttl_ms(), uptime_ms);
         }
-        self.recovery.record_exchange(self.members, member, summary, uptime_ms);
-        self.members.apply_tombstone_ttl(store, uptime_ms);
-        let has_clock_jumped =
-            self.members.record_clock(store, key_hash(&peer.to_string()), summary);
+        self.recovery.record_exchange(
+            &mut self.members,
+            &self.lone_look_ups,
+            member,
+            summary,
+            uptime_ms,
+        );
+        self.apply_tombstone_ttl(store, uptime_ms);
+        let has_clock_jumped = self.record_clock(store, key_hash(&peer.to_string()), summary);
 
         // A starting node calls five times a second, and a stalled roll-out may last for hours.
-        let is_outgrown = self.lifecycle.outgrown_by(self.members).is_some();
+        let is_outgrown = self.lifecycle.outgrown_by(&self.members).is_some();
         if is_outgrown && summary.taken == 0 {
             self.members.update(peer, |pod| pod.back_off.retry_at(uptime_ms + STALLED_PAUSE_MS));
         }
@@ -94,7 +131,13 @@ impl GossipState<'_> {
     /// Records a successful exchange that a peer has opened. `caller` is the address at which that
     /// peer listens. Returns whether the exchange may change whom to call.
     pub fn record_answer(&mut self, caller: SocketAddr, summary: &Summary, uptime_ms: u64) -> bool {
-        self.recovery.record_exchange(self.members, None, summary, uptime_ms);
+        self.recovery.record_exchange(
+            &mut self.members,
+            &self.lone_look_ups,
+            None,
+            summary,
+            uptime_ms,
+        );
         let concerns_scheduler = self.members.record_caller(caller, summary, uptime_ms);
 
         // A pod that has the keys of a degraded node says `starting` even while it serves.

@@ -4,12 +4,14 @@
 //! The store knows no members, and the table of members knows no store. The methods here read the
 //! one and tell the other.
 
+use super::group;
 use super::member::Member;
 use super::members::Members;
+use super::state::GossipState;
 use crate::core::exchange::Summary;
 use crate::core::store::{MAX_CLOCKS, Store};
 
-impl Members {
+impl GossipState {
     /// Gives the store the clock of a member that we have called. The store knows an address only
     /// by its hash. Returns whether a clock has jumped.
     pub(super) fn record_clock(
@@ -22,16 +24,16 @@ impl Members {
             return false;
         };
 
-        let mut rows = self.all().iter().filter(|peer| peer.node() == Some(node));
-        if rows.clone().any(|peer| !self.has_vote(peer)) {
+        let mut rows = self.members.all().iter().filter(|peer| peer.node() == Some(node));
+        if rows.clone().any(|peer| !has_vote(&self.members, peer)) {
             return false;
         }
 
         // In a group so small that each clock has a vote, a process that is no longer a member
         // loses its vote.
-        let voter_count = self.clock_voters().count();
+        let voter_count = clock_voters(&self.members).count();
         if voter_count <= MAX_CLOCKS {
-            let voters: Vec<u32> = self.clock_voters().filter_map(Member::node).collect();
+            let voters: Vec<u32> = clock_voters(&self.members).filter_map(Member::node).collect();
             store.peer_clocks.keep_only(&voters);
         }
 
@@ -44,30 +46,24 @@ impl Members {
 
     /// Tells the store which clocks have left, and whether there is any clock to wait for.
     fn release_clocks(&self, store: &mut Store) {
-        for node in self.all().iter().filter(|peer| peer.is_draining()).filter_map(Member::node) {
+        for node in
+            self.members.all().iter().filter(|peer| peer.is_draining()).filter_map(Member::node)
+        {
             store.peer_clocks.record_drain(node);
         }
 
-        let has_no_voter = self.clock_voters().next().is_none();
-        if has_no_voter && self.discovery.lists_us() && self.why_incomplete().is_none() {
+        let has_no_voter = clock_voters(&self.members).next().is_none();
+        if has_no_voter
+            && self.members.discovery.lists_us()
+            && group::why_incomplete(&self.members).is_none()
+        {
             store.peer_clocks.stop_waiting();
             store.peer_clocks.forget_drained_visitors();
         }
 
-        if self.stays_alone() {
+        if self.may_purge_alone() {
             store.peer_clocks.forget_visitors();
         }
-    }
-
-    fn clock_voters(&self) -> impl Iterator<Item = &Member> {
-        self.all().iter().filter(|member| self.has_vote(member))
-    }
-
-    /// A guest's clock does not count, or any Job could shift the expiry of a single replica's keys.
-    /// A join gives no vote either: a pod that was killed would vote beside its replacement, which
-    /// may have the same wrong clock.
-    fn has_vote(&self, member: &Member) -> bool {
-        member.is_listed || !(member.is_guest() || self.has_only_joined(member.address))
     }
 
     /// Like [`Store::purge_expired`], but also purges the tombstones that have only been waiting
@@ -81,27 +77,39 @@ impl Members {
 
     /// Tells the store whose tombstone TTL applies now.
     pub(super) fn apply_tombstone_ttl(&mut self, store: &mut Store, now_ms: u64) {
+        let Members { tombstone_ttls, members, departures, .. } = &mut self.members;
         let own_ttl_ms = store.expiry.own_ttl_ms();
-        store.expiry.follow(self.poll_ttl_holder(own_ttl_ms, now_ms));
+        store.expiry.follow(tombstone_ttls.poll_holder(members, departures, own_ttl_ms, now_ms));
     }
 
     /// Tells the store which of its tombstones need not wait for peers any more.
     fn release_tombstones(&self, store: &mut Store) {
-        if self.stays_alone() {
+        if self.may_purge_alone() {
             store.expiry.note_alone();
             store.clear_full_flag(false);
             return;
         }
 
-        if self.has_other_pod() {
+        if !group::owes_no_tombstones(&self.members) {
             store.expiry.note_others_listed();
         }
         if store.expiry.awaits_confirmation() {
-            let revisions = self.listed().map(|member| match &member.process {
+            let revisions = self.members.listed().map(|member| match &member.process {
                 Some(process) => process.confirmed_revision,
                 None => 0,
             });
             store.record_confirmed_by_all(revisions.min().unwrap_or(0));
         }
     }
+}
+
+fn clock_voters(members: &Members) -> impl Iterator<Item = &Member> {
+    members.all().iter().filter(|member| has_vote(members, member))
+}
+
+/// A guest's clock does not count, or any Job could shift the expiry of a single replica's keys.
+/// A join gives no vote either: a pod that was killed would vote beside its replacement, which
+/// may have the same wrong clock.
+fn has_vote(members: &Members, member: &Member) -> bool {
+    member.is_listed || !(member.is_guest() || members.has_only_joined(member.address))
 }

@@ -163,13 +163,14 @@ fn client_gauges(node: &Node) -> [Gauge; 6] {
 }
 
 fn peer_gauges(node: &Node) -> [Gauge; 4] {
-    let members = node.members();
+    let state = node.state();
+    let members = &state.members;
     let listed = members.listed().count();
     let processes = members.listed().filter_map(|member| member.process.as_ref());
     let agreeing = processes.filter(|process| process.agreed).count();
     let failing = members.listed().filter(|member| member.is_failing()).count();
     let refusing = members.listed().filter(|member| member.refused_at_ms.is_some()).count();
-    drop(members);
+    drop(state);
 
     [
         Gauge {

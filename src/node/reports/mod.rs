@@ -7,6 +7,7 @@ use crate::api::problems::ProblemKind;
 use crate::api::{TextFormat, json};
 use crate::config::{COMMIT, VERSION};
 use crate::core::duration::format_seconds;
+use crate::core::gossip::group;
 use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
 use crate::node::metrics::{COUNTERS, LATENCY_BOUNDS_NS, Latencies, Metrics};
 use crate::node::problems::problems;
@@ -172,7 +173,7 @@ fn write_clock_offset(out: &mut Exposition, node: &Node) {
                 0 if none is known";
     out.begin_family(name, "gauge", help);
 
-    let offset_ms = node.members().listed_clock_offset_ms();
+    let offset_ms = group::listed_clock_offset_ms(&node.state().members);
     out.sample(name, format_seconds(Duration::from_millis(offset_ms)));
 }
 

@@ -37,7 +37,7 @@ impl Snapshots {
     /// has read the files.
     pub fn start(node: &Arc<Node>) -> io::Result<Option<Arc<Self>>> {
         let Some(path) = node.config.snapshot_file.clone() else { return Ok(None) };
-        node.lifecycle().begin_loading();
+        node.state().lifecycle.begin_loading();
         node.store().unsaved.track(save_interval(&node.config));
 
         let snapshots = Arc::new(Self {
@@ -61,7 +61,7 @@ impl Snapshots {
             let message = "SNAPSHOT_FILE cannot be read, since its volume hangs";
             node.metrics.count(Counter::SnapshotsFailed);
             node.incidents.note(ProblemKind::SnapshotFailing, message.to_owned(), NEVER_MS);
-            node.lifecycle().note_stalled_loading();
+            node.state().lifecycle.note_stalled_loading();
             log::warn!("{message}; this pod waits for the volume, or for a peer that has the map");
         });
 

@@ -54,7 +54,7 @@ impl<'a> SnapshotThread<'a> {
         node.shared_store.register_snapshot_thread();
 
         // When the thread restarts after a panic, the store has been loaded already.
-        let is_loading = node.lifecycle().is_loading();
+        let is_loading = node.state().lifecycle.is_loading();
         if is_loading {
             loading.begin(node);
         }
@@ -75,7 +75,9 @@ impl<'a> SnapshotThread<'a> {
         let mut saver = Saver::new(&node.config.cluster, interval, found, lock, host);
         reporter.report_files(&mut saver);
         match tested {
-            Ok(()) if lock == VolumeLock::Ours => node.lifecycle().require_save_before_ready(),
+            Ok(()) if lock == VolumeLock::Ours => {
+                node.state().lifecycle.require_save_before_ready()
+            }
             Ok(()) => log::info!(
                 "another pod writes {}; this pod takes over when that pod stops",
                 reporter.path(CURRENT)
@@ -87,7 +89,7 @@ impl<'a> SnapshotThread<'a> {
         }
 
         if is_loading {
-            node.lifecycle().end_loading(loaded, node.uptime_ms());
+            node.state().lifecycle.end_loading(loaded, node.uptime_ms());
             node.main_thread.wake();
         }
         Self {
@@ -108,12 +110,12 @@ impl<'a> SnapshotThread<'a> {
         loop {
             self.wait_until_due();
 
-            let readiness_awaits_save = self.node.lifecycle().awaits_save();
+            let readiness_awaits_save = self.node.state().lifecycle.awaits_save();
             let request = lock(self.requests).take_up();
             let status = self.save_and_mark(request);
 
             if readiness_awaits_save {
-                self.node.lifecycle().end_first_save();
+                self.node.state().lifecycle.end_first_save();
             }
             if request.is_some() {
                 lock(self.requests).answer(status);
@@ -131,8 +133,8 @@ impl<'a> SnapshotThread<'a> {
         loop {
             let is_requested = lock(self.requests).is_new;
             let has_degraded_changed =
-                self.node.lifecycle().degraded_cause().is_some() != self.was_degraded;
-            let readiness_awaits_save = self.node.lifecycle().awaits_save();
+                self.node.state().lifecycle.degraded_cause().is_some() != self.was_degraded;
+            let readiness_awaits_save = self.node.state().lifecycle.awaits_save();
             if is_requested || has_degraded_changed || readiness_awaits_save || self.has_new_lock()
             {
                 return;
@@ -160,10 +162,10 @@ impl<'a> SnapshotThread<'a> {
 
     /// Saves, and keeps the mark on files that do not hold the map.
     fn save_and_mark(&mut self, request: Option<SaveReason>) -> SaveStatus {
-        let lifecycle = self.node.lifecycle();
-        let worth = Worth::of(&lifecycle, self.node.uptime_ms(), wall_ms());
-        self.was_degraded = lifecycle.degraded_cause().is_some();
-        drop(lifecycle);
+        let state = self.node.state();
+        let worth = Worth::of(&state.lifecycle, self.node.uptime_ms(), wall_ms());
+        self.was_degraded = state.lifecycle.degraded_cause().is_some();
+        drop(state);
 
         self.mark.before_save(&mut self.folder, worth);
         let status = self.save(request);
@@ -335,7 +337,7 @@ impl SaverHost for Pacer<'_> {
     }
 
     fn former_ids(&self) -> Vec<NodeRevision> {
-        self.node.recovery().ids_to_save()
+        self.node.state().recovery.ids_to_save()
     }
 
     fn uptime_ms(&self) -> u64 {

@@ -18,7 +18,7 @@ use crate::node::{Counter, Node};
 use crate::sys::threads::supervise;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use system::OperatingSystem;
 
@@ -81,7 +81,7 @@ fn keep_resolving(node: &Node, name_index: usize, host: &Host) {
             }
         }
 
-        wait_until_due(node, name_index);
+        node.wait_for_look_up(name_index);
     }
 }
 
@@ -98,7 +98,7 @@ fn record_look_up(node: &Node, name_index: usize, resolution: Resolution) {
         unchanged => unchanged,
     };
 
-    let has_changed = node.members().record_look_up(name_index, resolution, node.uptime_ms());
+    let has_changed = node.state().record_look_up(name_index, resolution, node.uptime_ms());
     if has_changed {
         node.send_event(Event::Changed);
     }
@@ -113,19 +113,6 @@ fn could_list_this_pod(node: &Node, addresses: &[SocketAddr]) -> bool {
         address.is_ipv4() == pod_ip.is_ipv4()
             && address.port() == node.config.peer_bind_addresses[0].port()
     })
-}
-
-fn wait_until_due(node: &Node, name_index: usize) {
-    let mut members = node.members();
-    loop {
-        let wait_ms = members.discovery.due_ms(name_index).saturating_sub(node.uptime_ms());
-        if wait_ms == 0 {
-            return;
-        }
-
-        let woken = node.look_up_rescheduled.wait_timeout(members, Duration::from_millis(wait_ms));
-        (members, _) = woken.unwrap_or_else(PoisonError::into_inner);
-    }
 }
 
 /// Logs that the look-ups of one name fail, and when they work again.
@@ -161,7 +148,7 @@ impl LookUpLog<'_> {
 
         let effect = if self.has_worked {
             "keeping the previous addresses"
-        } else if node.members().all().is_empty() {
+        } else if node.state().members.all().is_empty() {
             "this pod knows no other pod, so its writes are not replicated"
         } else {
             "only the other names in SERVICE_DNS_NAME are used"

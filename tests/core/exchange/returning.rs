@@ -9,6 +9,7 @@ use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, identity_at, isolated_member, member,
     new_recovery, seen, store, store_with, tombstone, value, values,
 };
+use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
     Identity, Limits, MAX_SEEN, Members, NodeRevision, SaveInterval, Store, Summary, Version,
 };
@@ -275,7 +276,13 @@ fn a_return_that_is_cut_off_again_begins_anew() {
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
     members.set_listed(&[to_address(2), to_address(3)], 0);
-    recovery.record_exchange(&mut members, Some(to_address(2)), &incomplete, 0);
+    recovery.record_exchange(
+        &mut members,
+        &LoneLookUps::default(),
+        Some(to_address(2)),
+        &incomplete,
+        0,
+    );
 
     assert!(identity_at(&mut recovery, TTL_MS / 2).withholds_up_to.is_none());
     assert!(identity_at(&mut recovery, TTL_MS / 2 + 1).withholds_up_to.is_some());
@@ -290,7 +297,13 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
 
     let ours = (&mut node, identity_at(&mut recovery, 0));
     let last_call = exchange_as(ours, (&mut store(2), member()), WALL_MS).initiator;
-    recovery.record_exchange(&mut members, Some(to_address(2)), &last_call, 0);
+    recovery.record_exchange(
+        &mut members,
+        &LoneLookUps::default(),
+        Some(to_address(2)),
+        &last_call,
+        0,
+    );
 
     for (uptime_ms, keys_given) in [(TTL_MS / 2, 3), (TTL_MS / 2 + 1, 0)] {
         let mut newcomer = store(3);
@@ -315,7 +328,7 @@ fn a_caller_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
         let mut visitor = store(caller);
         let ours = (&mut node, identity_at(&mut recovery, uptime_ms));
         let answer = exchange_as((&mut visitor, member()), ours, WALL_MS).responder;
-        recovery.record_exchange(&mut members, None, &answer, uptime_ms);
+        recovery.record_exchange(&mut members, &LoneLookUps::default(), None, &answer, uptime_ms);
 
         assert_eq!(visitor.live(), keys_given, "process {caller} after {uptime_ms} ms");
     }

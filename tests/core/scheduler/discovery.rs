@@ -3,6 +3,7 @@
 use super::OWN;
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_addresses};
+use crate::support::new_state;
 use gossip_sidecar::Resolution::{
     self, Complete, Foreign, NotYet, Truncated, Unconfirmed, Unknown,
 };
@@ -47,7 +48,7 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         (vec![Complete(to_addresses(&[OWN])), Unknown], false, true),
         (vec![Complete(to_addresses(&[OWN, 1]))], false, true),
     ] {
-        let mut members = members_after(&answers);
+        let members = members_after(&answers);
         let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
         assert_eq!(life.may_lack_keys(&members, 0), may_have_peers, "{answers:?}");
         assert_eq!(life.poll_readiness(&members, 0).is_some(), is_alone, "{answers:?}");
@@ -55,7 +56,10 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
 
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
         let _ = store.put("key", [1].into(), None, 1_000);
-        let drain = Drain::begin(&mut store, &mut members, &mut life, 0, 60_000);
+        let mut state = new_state(1_000);
+        state.members = members;
+        let drain = Drain::begin(&mut store, &mut state, 0, 60_000);
+        let mut members = state.members;
         for (name, answer) in answers.iter().enumerate() {
             members.record_look_up(name, answer.clone(), 4_999);
         }

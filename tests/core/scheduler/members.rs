@@ -4,6 +4,7 @@
 
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use gossip_sidecar::api::ReplicaCount::All;
+use gossip_sidecar::group;
 use gossip_sidecar::{Completeness, Failure, Holders, Members, Summary};
 
 fn listing(addresses: &[u32]) -> Members {
@@ -242,7 +243,7 @@ fn nodes_that_all_drain_do_not_take_over_from_each_other() {
 
     members.set_listed(&[], 0);
     assert!(!Holders::of(&members, 0).have_taken_over(), "nobody is left");
-    assert!(members.has_known_others());
+    assert!(!group::may_exit_alone(&members));
 
     members.set_listed(&to_addresses(&[3]), 0);
     call(&mut members, 3, confirming(9, 5));
@@ -278,34 +279,34 @@ fn what_nobody_holds_is_counted() {
 fn a_node_is_alone_until_another_is_listed_or_met() {
     let mut members = Members::default();
     members.set_listed(&[], 0);
-    assert!(!members.has_known_others());
+    assert!(group::may_exit_alone(&members));
 
     be_called(&mut members, confirming(7, 0));
-    assert!(members.has_known_others() && listing(&[1]).has_known_others());
+    assert!(!group::may_exit_alone(&members) && !group::may_exit_alone(&listing(&[1])));
 }
 
 #[test]
 fn all_are_compared_once_each_listed_address_has_given_all_that_it_has() {
     let mut members = listing(&[1, 2]);
-    assert!(!members.are_all_compared() && !Members::default().are_all_compared());
+    assert!(!group::are_all_compared(&members) && !group::are_all_compared(&Members::default()));
 
     members = after_calls(members, &[(1, starting(7))]);
-    assert!(!members.are_all_compared(), "2 is unknown");
+    assert!(!group::are_all_compared(&members), "2 is unknown");
 
     members = after_calls(members, &[(2, Summary { has_all_of_peer: false, ..starting(8) })]);
-    assert!(!members.are_all_compared(), "2 has not given everything");
+    assert!(!group::are_all_compared(&members), "2 has not given everything");
 
     members = after_calls(members, &[(2, starting(8))]);
-    assert!(members.are_all_compared());
+    assert!(group::are_all_compared(&members));
 
     be_called(&mut members, confirming(8, 0));
-    assert!(members.are_all_compared(), "what others tell us counts for nothing");
+    assert!(group::are_all_compared(&members), "what others tell us counts for nothing");
 
     fail(&mut members, 2);
-    assert!(!members.are_all_compared(), "another may be there by now");
+    assert!(!group::are_all_compared(&members), "another may be there by now");
 
     members = after_calls(members, &[(2, confirming(9, 0))]);
-    assert!(!members.are_all_compared());
+    assert!(!group::are_all_compared(&members));
 }
 
 #[test]

@@ -45,7 +45,11 @@ impl Simulator {
 
         let key = key.to_owned();
         let request = DeleteRequest {
-            deletion: Deletion::new(slice::from_ref(&key), replicas, &self.nodes[node].members),
+            deletion: Deletion::new(
+                slice::from_ref(&key),
+                replicas,
+                &self.nodes[node].state.members,
+            ),
             values_before: self.live().filter_map(|other| self.value_at(other, &key)).collect(),
             key,
             began_us: self.now_us,
@@ -73,7 +77,7 @@ impl Simulator {
     fn due_deletion(&self, node: usize) -> Option<usize> {
         let process = &self.nodes[node];
         let is_due = |request: &DeleteRequest| {
-            request.deletion.replication().is_complete(&process.members, self.uptime_ms(node))
+            request.deletion.replication().is_complete(&process.state.members, self.uptime_ms(node))
                 || self.now_us >= request.resumed_us + RESUME_EVERY_US
         };
         process.life.deletions.iter().position(is_due).filter(|_| process.is_up)
@@ -93,7 +97,7 @@ impl Simulator {
         let step = request.deletion.advance(
             slice::from_ref(&key),
             &mut process.store,
-            &process.members,
+            &process.state.members,
             wall,
             uptime_ms,
             UNOBSERVED,

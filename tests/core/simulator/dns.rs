@@ -104,9 +104,7 @@ impl Simulator {
             }
             if let Some(resolution) = self.resolve(node, name) {
                 self.counters.look_ups += 1;
-                let members = &mut self.nodes[node].members;
-                let is_change = members.record_look_up(name, resolution, uptime_ms);
-                has_changed |= is_change;
+                has_changed |= self.nodes[node].state.record_look_up(name, resolution, uptime_ms);
             }
         }
         self.schedule_look_up(node);
@@ -121,7 +119,7 @@ impl Simulator {
 
     fn look_up_due_us(&self, node: usize, name: usize) -> u64 {
         let process = &self.nodes[node];
-        let due_us = process.started_us + process.members.discovery.due_ms(name) * 1000;
+        let due_us = process.started_us + process.state.members.discovery.due_ms(name) * 1000;
         due_us.max(process.resolvers[name].ends_us)
     }
 
@@ -217,7 +215,7 @@ impl Simulator {
     pub(super) fn is_ready_name_failing(&self, node: usize) -> bool {
         let ready_name = self.settings.names;
         ready_name < self.name_count(node)
-            && self.nodes[node].members.discovery.failing_since_ms(ready_name).is_some()
+            && self.nodes[node].state.members.discovery.failing_since_ms(ready_name).is_some()
     }
 
     /// Keeps the list of serving pods as it is now, for ever.

@@ -1,7 +1,7 @@
 //! Nodes that are told to exit, and the checks on what they claim when they do.
 
 use super::node::Notice;
-use super::{Event, Node, Simulator};
+use super::{Event, Simulator};
 use gossip_sidecar::{Drain, DrainPhase, Exit, Holders, Version};
 
 impl Simulator {
@@ -14,8 +14,8 @@ impl Simulator {
     pub fn drain_awaiting_replacement(&mut self, node: usize, timeout_us: u64, last_copy_us: u64) {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
-        let Node { store, members, lifecycle, .. } = process;
-        let drain = Drain::begin(store, members, lifecycle, uptime_ms, timeout_us / 1000);
+        let drain =
+            Drain::begin(&mut process.store, &mut process.state, uptime_ms, timeout_us / 1000);
         process.drain = Some(drain.with_last_copy_timeout(last_copy_us / 1000));
 
         let held = process.held.iter().map(|(key, held)| (key.clone(), held.version));
@@ -37,7 +37,7 @@ impl Simulator {
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
         let Some(drain) = &process.drain else { return false };
-        let phase = drain.poll(&mut process.store, &process.members, uptime_ms);
+        let phase = drain.poll(&mut process.store, &process.state.members, uptime_ms);
         let DrainPhase::Over(exit) = phase else { return false };
 
         match exit {
@@ -79,7 +79,7 @@ impl Simulator {
         let process = &self.nodes[node];
         let revision = process.store.hand_over_revision();
         let claims_a_holder =
-            revision > 0 && Holders::of(&process.members, revision).unconfirmed() == 0;
+            revision > 0 && Holders::of(&process.state.members, revision).unconfirmed() == 0;
         let may_holder_have_died = self.recent_deaths(node).next().is_some();
         if !claims_a_holder || may_holder_have_died {
             return;

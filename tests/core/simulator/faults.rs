@@ -1,7 +1,7 @@
 //! The faults that can be done to processes, clocks and the network.
 
 use super::{Event, Role, Simulator};
-use gossip_sidecar::{Epoch, HEARTBEAT_MS, Outcome};
+use gossip_sidecar::{Epoch, HEARTBEAT_MS, Halts, Outcome};
 
 /// The longest time for which a random restart keeps a node down.
 pub(super) const MAX_DOWN_US: u64 = 3_000_000;
@@ -110,14 +110,14 @@ impl Simulator {
         process.halted_until_us = process.halted_until_us.max(self.now_us + for_us);
 
         // Replays the daemon's heartbeats, to find out whether the process will notice the halt.
-        let mut recovery = process.recovery.clone();
+        let mut halts = Halts::default();
         let epoch = Epoch::default();
         for uptime_ms in (0..=process.uptime_ms(self.now_us)).step_by(HEARTBEAT_MS as usize) {
-            assert_eq!(recovery.heartbeat(uptime_ms), epoch, "a running process feels halted");
+            assert_eq!(halts.heartbeat(uptime_ms), epoch, "a running process feels halted");
         }
 
         let resumed_ms = process.uptime_ms(process.halted_until_us);
-        let is_noticed = recovery.check_input(epoch, resumed_ms).is_err();
+        let is_noticed = halts.check_input(epoch, resumed_ms).is_err();
         if is_noticed {
             process.resumed_us = process.halted_until_us;
         }

@@ -136,7 +136,7 @@ impl Simulator {
         let wall_ms = self.note_time(node).ms;
         let process = &mut self.nodes[node];
 
-        let purged = process.members.purge_store(&mut process.store, wall_ms);
+        let purged = process.state.purge_store(&mut process.store, wall_ms);
 
         // A node that has forgotten its peers' clocks waits for clocks as a new node does.
         if process.store.peer_clocks.furthest().is_none() {

@@ -10,7 +10,7 @@ use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, node_at};
 use gossip_sidecar::news::{Batch, NewsReader};
 use gossip_sidecar::{
-    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport, Question,
+    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport, Now, Question,
     SMALL_SEGMENT_BYTES, Store, Summary,
 };
 use std::net::SocketAddr;
@@ -42,8 +42,8 @@ impl GossipHost for Host<'_> {
         self.simulator.uptime_ms(self.node)
     }
 
-    fn is_isolated(&self) -> bool {
-        self.simulator.nodes[self.node].recovery.is_isolated(self.simulator.now(self.node))
+    fn now(&self) -> Now {
+        self.simulator.now(self.node)
     }
 
     fn take_events(&mut self) -> Vec<Notice> {
@@ -54,8 +54,8 @@ impl GossipHost for Host<'_> {
         action(&self.simulator.nodes[self.node].store)
     }
 
-    fn with_state<T>(&mut self, action: impl FnOnce(GossipState<'_>) -> T) -> T {
-        action(self.simulator.nodes[self.node].parts().1)
+    fn with_state<T>(&mut self, action: impl FnOnce(&mut GossipState) -> T) -> T {
+        action(&mut self.simulator.nodes[self.node].state)
     }
 
     fn awaited(&self) -> Option<Question> {

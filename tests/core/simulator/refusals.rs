@@ -22,7 +22,7 @@ impl Simulator {
         self.counters.not_understood += 1;
         let caller = self.sessions[&id].party(Side::Initiator).node;
         let responder = self.sessions[&id].party(Side::Responder).node;
-        if self.nodes[caller].lifecycle.has_map() {
+        if self.nodes[caller].state.lifecycle.has_map() {
             self.note_refusal(responder, caller);
         }
 
@@ -43,6 +43,7 @@ impl Simulator {
     pub(super) fn note_refusal(&mut self, node: usize, other: usize) {
         let uptime_ms = self.uptime_ms(node);
         self.nodes[node]
+            .state
             .members
             .record_mutual_refusal(|&address| node_at(address) == other, uptime_ms);
     }
@@ -51,13 +52,13 @@ impl Simulator {
     /// and refuses the node, so asserts that there is no such member.
     pub(super) fn check_not_refused(&self, node: usize) {
         let process = &self.nodes[node];
-        for member in process.members.listed() {
+        for member in process.state.members.listed() {
             let peer = member.address;
             let other = &self.nodes[node_at(peer)];
 
             let is_in_reach = other.is_up && !self.is_blocked(node, node_at(peer));
             let is_settled = self.now_us - other.started_us > SETTLED_US;
-            let refuses = other.lifecycle.has_map() && other.gossip_key != process.gossip_key;
+            let refuses = other.state.lifecycle.has_map() && other.gossip_key != process.gossip_key;
             assert!(
                 !(is_in_reach && is_settled && refuses),
                 "{node} is ready, though {peer} refuses it"

@@ -30,7 +30,7 @@ pub(super) struct Touch {
 impl Simulator {
     pub(super) fn note_touch(&mut self, node: usize, peer: SocketAddr, summary: &Summary) {
         let is_guest = self.nodes[node_at(peer)].role == Role::Guest;
-        let members = &self.nodes[node].members;
+        let members = &self.nodes[node].state.members;
         let may_be_job = !members.is_listed(peer) && members.has_only_joined(peer);
         if let Some(id) = summary.peer.filter(|_| !is_guest && !may_be_job) {
             let answers = &mut self.nodes[node].life.touch.answers;

@@ -38,7 +38,7 @@ impl Simulator {
     pub(super) fn speak(&mut self, id: u64, side: Side) {
         let Some((node, mut exchange)) = self.take_exchange(id, side) else { return };
         if exchange.is_asked_about_peers() {
-            let members = &self.nodes[node].members;
+            let members = &self.nodes[node].state.members;
             answer_about_peers(&mut exchange, members, address_of(node), self.uptime_ms(node));
         }
 
@@ -105,10 +105,10 @@ impl Simulator {
         let process = &mut self.nodes[node];
         let has_learned_address = !std::mem::replace(&mut process.has_advertise_address, true);
         if has_learned_address {
-            process.members.add_own_address(own_address);
+            process.state.members.add_own_address(own_address);
         }
 
-        let concerns_scheduler = process.parts().1.record_answer(caller, summary, uptime_ms);
+        let concerns_scheduler = process.state.record_answer(caller, summary, uptime_ms);
         self.forward_notices(node, summary);
 
         let inbox = &self.nodes[node].inbox;
@@ -233,7 +233,7 @@ impl Simulator {
     fn notice_reset(&mut self, id: u64, side: Side, node: usize) {
         if side == Side::Initiator {
             let uptime_ms = self.uptime_ms(node);
-            self.nodes[node].members.record_hang_up(self.sessions[&id].address, uptime_ms);
+            self.nodes[node].state.members.record_hang_up(self.sessions[&id].address, uptime_ms);
         }
         self.notice_failure(id, side);
     }

@@ -16,7 +16,7 @@ serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed
 serving "older releases must give evidence" members.rs 'self.departures.note_mixed(0, now_ms);' ''
 serving "nobody hears that the group was mixed" hearsay.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
 serving "nobody hears who has left" members.rs 'self.update(address, |member| member.is_said_to_drain = true);' ''
-serving "the last pod needs a holder" confirmations.rs ' || members.have_all_left(now_ms)' ''
+serving "the last pod needs a holder" confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
 serving "a pod that is cut off takes itself for the last" members.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
 serving "a guest takes itself for the last pod" members.rs 'self.discovery.is_pod()' 'true'
 serving "a guest is not introduced" members.rs 'None => member.is_alive(),' 'None => !member.is_unavailable(),'
@@ -60,8 +60,8 @@ degraded "a backup is advised after a restore" gossip/lifecycle.rs 'self.loaded 
 degraded "a backup is advised for a copy of a restored map" gossip/degraded.rs 'age_ms > lasted_ms + SAME_ORIGIN_MS' 'age_ms > lasted_ms + MAX_DEGRADED_MS'
 degraded "no backup is advised for a copy of a lost map" gossip/degraded.rs 'age_ms > lasted_ms + SAME_ORIGIN_MS' 'age_ms > lasted_ms * 0'
 degraded "no backup is advised for a lost map" gossip/lifecycle.rs '|= misses_serving_pod(members)' '= misses_serving_pod(members)'
-degraded "a backup is advised in a new group" gossip/lifecycle.rs '|= misses_serving_pod(members)' '|= members.has_missed_pod()'
-degraded "a backup is advised while pods can answer" gossip/lifecycle.rs ' || !members.are_all_compared()' ''
+degraded "a backup is advised in a new group" gossip/lifecycle.rs '|= misses_serving_pod(members)' '|= members.has_missed_pod'
+degraded "a backup is advised while pods can answer" gossip/lifecycle.rs ' || !group::are_all_compared(members)' ''
 mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
 mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
@@ -142,7 +142,7 @@ mutation "a write is taken after the last look at who has everything" src/core/g
 mutation "a drain never ends" src/core/gossip/drain.rs \
     'elapsed_ms >= self.timeout_ms' 'elapsed_ms == u64::MAX - self.timeout_ms' --lib gossip::drain::
 mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs \
-    'is_list_current && !members.has_known_others()' 'is_list_current && members.has_known_others() && revision == 0' \
+    'is_list_current && group::may_exit_alone(members)' 'is_list_current && members.has_known_others() && revision == 0' \
     --lib gossip::drain::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
 mutation "a holder that no longer responds counts" src/core/gossip/member.rs \

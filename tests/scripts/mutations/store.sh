@@ -90,7 +90,7 @@ mutation "a version from the far future advances the clock" src/core/store/clock
 mutation "a clock that is set back makes writes older than the last exchange" src/core/store/clock.rs \
     'self.last = self.last.max(time_at(ms));' \
     'let _ = ms;' --test core_tests isolation::
-journal "a purged entry stays on disk" store/unsaved.rs 'if restore_could_revive_key' 'SaveScope::Everything && false'
+journal "a purged entry stays on disk" store/unsaved.rs 'if restore_could_revive_key' 'if false'
 journal "a failed save forgets a value that expired meanwhile" store/unsaved.rs 'old.is_some_and(Entry::was_taken)' 'false'
 journal "a failed save repeats what is saved" store/unsaved.rs '|entry| entry.set_taken(false)' '|entry| entry.set_taken(true)'
 journal "a follower forgets its renewals" store/unsaved.rs 'self.defer(entry, now_ms);' ''
