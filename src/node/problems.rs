@@ -102,22 +102,6 @@ pub fn describe_overdue_save(node: &Node) -> Option<String> {
     Some(format!("changes have been waiting for the disk for {overdue_s} s: {cause}"))
 }
 
-/// Says that the second Service has listed nobody for longer than DNS lags, and for how long.
-pub fn describe_none_ready(node: &Node, state: &GossipState) -> Option<(String, u64)> {
-    let GossipState { members, lifecycle, .. } = state;
-    let lasted_ms = lifecycle.none_ready_for_ms(members)?;
-    if lasted_ms < members.discovery.lag_ms().min(MAX_NONE_READY_MS) {
-        return None;
-    }
-
-    let names = join_names(&node.config.ready_service);
-    let seen = format!(
-        "READY_DNS_NAME lists nobody under {names}, so a roll-out can lose the map: either that \
-         Service is missing or misspelt, or no pod's application is ready"
-    );
-    Some((seen, lasted_ms))
-}
-
 /// Something that is wrong, with a description of what was seen.
 #[derive(Clone)]
 enum Symptom {
@@ -208,7 +192,16 @@ impl Inspection<'_> {
     }
 
     fn none_ready(&self) -> Option<Symptom> {
-        let (seen, lasted_ms) = describe_none_ready(self.node, self.state)?;
+        let lasted_ms = self.state.lifecycle.none_ready_for_ms(self.members)?;
+        if lasted_ms < self.members.discovery.lag_ms().min(MAX_NONE_READY_MS) {
+            return None;
+        }
+
+        let names = join_names(&self.node.config.ready_service);
+        let seen = format!(
+            "READY_DNS_NAME lists nobody under {names}, so a roll-out can lose the map: either \
+             that Service is missing or misspelt, or no pod's application is ready"
+        );
         Some(Symptom::pending_for(MAX_NONE_READY_MS.saturating_sub(lasted_ms), seen))
     }
 
