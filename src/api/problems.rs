@@ -73,8 +73,9 @@ problem_kinds! {
     }
     KeysMissing {
         name: "keys_missing",
-        remedy: "let this pod reach the older pods before they are deleted; if they are already \
-                 gone, write the keys again or import a backup",
+        remedy: "let this pod reach DNS and the other pods before those are deleted; often nothing \
+                 is missing, so only if keys that you need are absent, write those again or take \
+                 them from a backup",
     }
     PeersUnreachable {
         name: "peers_unreachable",

@@ -12,7 +12,7 @@ use super::warnings::{describe_missing_keys, describe_offset};
 use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
 use crate::config::Host;
-use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, Member, Members, Shortfall};
+use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, Member, Members};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A change that has been due for this long, and is not on disk, is a problem.
@@ -25,7 +25,6 @@ const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 pub fn problems(node: &Node) -> ProblemList {
     let store = node.store();
     let clock_fault = ClockFault::find(&node.state().members, &store, wall_ms());
-    let oldest_record_age_ms = store.oldest_record_age_ms(wall_ms());
     drop(store);
 
     let lack_of_room = find_lack_of_room(node);
@@ -40,7 +39,6 @@ pub fn problems(node: &Node) -> ProblemList {
         members,
         lack_of_room,
         clock_fault,
-        oldest_record_age_ms,
         overdue_save,
         uptime_ms,
     };
@@ -134,7 +132,6 @@ struct Inspection<'a> {
     members: &'a Members,
     lack_of_room: Option<Symptom>,
     clock_fault: Option<ClockFault>,
-    oldest_record_age_ms: u64,
     overdue_save: Option<String>,
     uptime_ms: u64,
 }
@@ -252,13 +249,12 @@ impl Inspection<'_> {
     fn keys_missing(&self) -> Option<Symptom> {
         let lifecycle = &self.state.lifecycle;
         let seen = describe_missing_keys(lifecycle.degraded_cause()?);
-        let (shortfall, left_ms) =
-            lifecycle.shortfall(self.members, self.oldest_record_age_ms, self.uptime_ms)?;
+        let left_ms = lifecycle.degraded_left_ms(self.uptime_ms)?;
 
         let remedy = format!(
             "{}; this ends when this pod reaches a pod that has the whole map, or by itself \
              within {}",
-            advise_on(shortfall),
+            ProblemKind::KeysMissing.remedy(),
             describe_wait(left_ms)
         );
         Some(Symptom::Special { seen, remedy })
@@ -329,24 +325,6 @@ impl Inspection<'_> {
     fn grace_left_ms(&self, since_ms: u64) -> u64 {
         let ends_at_ms = since_ms + self.members.discovery.lag_ms();
         ends_at_ms.saturating_sub(self.uptime_ms)
-    }
-}
-
-fn advise_on(shortfall: Shortfall) -> &'static str {
-    match shortfall {
-        Shortfall::LatestWrites => {
-            "this pod has an earlier state of the map, from its volume or from a peer, and may \
-             lack only the latest writes: let it reach the other pods, if there are any"
-        }
-        Shortfall::WholeMap => ProblemKind::KeysMissing.remedy(),
-        Shortfall::Undecided => {
-            "not every pod has been heard yet, and in a new group nothing is missing: let this \
-             pod reach DNS and the other pods, and delete only pods that will never answer"
-        }
-        Shortfall::Unknown => {
-            "this pod has seen no older pod serve the map, and in a new group nothing is missing: \
-             only if keys that you need are absent, write those again or take them from a backup"
-        }
     }
 }
 

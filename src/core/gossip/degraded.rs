@@ -59,20 +59,6 @@ pub enum Cause {
     Inherited,
 }
 
-/// What a degraded node knows of the keys that it may lack. This decides whether a backup would
-/// help: an import overwrites newer values, and brings deleted keys back.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Shortfall {
-    /// The node has an earlier state of the map, from its own volume or by way of a peer.
-    LatestWrites,
-    /// A pod was serving the map, and the node has not got it.
-    WholeMap,
-    /// Some pod that may have the keys can still answer.
-    Undecided,
-    /// No pod is left to ask, and none was seen serving. A new group looks like this too.
-    Unknown,
-}
-
 /// How the degraded state has ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum End {
@@ -138,12 +124,6 @@ impl Degraded {
 
     pub fn left_ms(self, now_ms: u64) -> u64 {
         self.ends_ms.saturating_sub(now_ms)
-    }
-
-    /// Whether something of this age is from before the first timeout.
-    pub fn began_after(self, age_ms: u64, now_ms: u64) -> bool {
-        let lasted_ms = MAX_DEGRADED_MS.saturating_sub(self.left_ms(now_ms));
-        age_ms > lasted_ms + SAME_ORIGIN_MS
     }
 
     /// Updates the state from what a ready node knows now. Returns how the state has ended, if it
@@ -221,7 +201,7 @@ fn find_cause(members: &Members) -> Option<Cause> {
 }
 
 /// Whether the second Service lists a pod that does not answer, and whose keys the node lacks.
-pub(super) fn misses_serving_pod(members: &Members) -> bool {
+fn misses_serving_pod(members: &Members) -> bool {
     let is_missed = |address| members.get(address).is_some_and(Member::is_missed);
     members.discovery.ready_addresses().any(is_missed)
 }

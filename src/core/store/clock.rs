@@ -19,13 +19,11 @@ pub struct Clock {
     /// It counts in steps of 2^-16 ms, as versions do.
     last: u64,
     node: u32,
-    /// The time of the oldest version observed, in Unix milliseconds.
-    oldest_seen_ms: u64,
 }
 
 impl Clock {
     pub fn new(node: u32) -> Self {
-        Self { last: 0, node, oldest_seen_ms: u64::MAX }
+        Self { last: 0, node }
     }
 
     /// Issues the version for a write that replaces `current`; `None` at the end of time.
@@ -55,12 +53,6 @@ impl Clock {
     pub fn observe(&mut self, seen: Version, wall_ms: u64) {
         let bound = time_at(wall_ms.saturating_add(MAX_CLOCK_LEAD_MS));
         self.last = self.last.max(seen.time.min(bound));
-        self.oldest_seen_ms = self.oldest_seen_ms.min(seen.ms());
-    }
-
-    /// The age at `now_ms` of the oldest version observed; 0 if there was none.
-    pub fn oldest_seen_age_ms(&self, now_ms: u64) -> u64 {
-        now_ms.saturating_sub(self.oldest_seen_ms)
     }
 
     /// From now on no version is older than `ms`, even if the wall clock is set back.

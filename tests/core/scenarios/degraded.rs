@@ -7,7 +7,7 @@ use crate::simulator::disks::Disk;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
-use gossip_sidecar::{Cause, Shortfall};
+use gossip_sidecar::Cause;
 
 /// The index of the second Service among the DNS names.
 const READY_NAME: usize = 1;
@@ -338,12 +338,8 @@ fn a_pod_that_is_deleted_behind_an_outdated_answer_is_missed() {
     }
 }
 
-fn shortfalls(simulator: &Simulator) -> Vec<Option<Shortfall>> {
-    simulator.live().map(|pod| simulator.shortfall(pod)).collect()
-}
-
 #[test]
-fn a_pod_that_has_restored_the_map_lacks_only_the_latest_writes_and_so_does_its_copy() {
+fn a_pod_that_has_restored_the_map_beside_a_silent_pod_is_degraded_and_so_is_its_copy() {
     let mut simulator = Simulator::new(Settings { nodes: 2, ..settings(1, false) });
     let mut disks = simulator.attach_disks();
     simulator.put(0, "key", b"value");
@@ -359,39 +355,4 @@ fn a_pod_that_has_restored_the_map_lacks_only_the_latest_writes_and_so_does_its_
 
     assert!(simulator.nodes[copy].has_value("key"));
     assert_eq!(degraded_causes(&simulator), [Some(Cause::UnreachedPod), Some(Cause::Inherited)]);
-    assert_eq!(shortfalls(&simulator), [Some(Shortfall::LatestWrites); 2]);
-}
-
-#[test]
-fn a_pod_that_has_missed_a_serving_pod_lacks_the_map_and_its_copy_does_not_deny_that() {
-    let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
-    let pod = simulator.join();
-    simulator.partition(&[pod]);
-    simulator.run_for(2 * MINUTE_US);
-    simulator.drain(0, DRAIN_US);
-    time_to_ready_us(&mut simulator, pod, 2 * MINUTE_US).expect("nobody serves any more");
-
-    simulator.put(pod, "new", b"value");
-    simulator.run_for(MINUTE_US);
-    let copy = simulator.join();
-    simulator.run_for(MINUTE_US);
-
-    assert!(simulator.nodes[copy].has_value("new") && !simulator.nodes[copy].has_value("key"));
-    assert_eq!(shortfalls(&simulator), [Some(Shortfall::WholeMap), Some(Shortfall::Unknown)]);
-}
-
-#[test]
-fn a_group_whose_first_pod_never_ran_does_not_say_that_it_has_lost_the_map() {
-    for has_ready_service in [false, true] {
-        let mut simulator = Simulator::new(Settings { nodes: 1, ..settings(1, has_ready_service) });
-        simulator.kill(0);
-        let pod = simulator.join();
-        simulator.run_for(MINUTE_US);
-        assert_eq!(shortfalls(&simulator), [Some(Shortfall::Undecided)]);
-
-        simulator.nodes[pod].cached_answer = Some(vec![address_of(pod)]);
-        simulator.run_for(2 * MINUTE_US);
-        assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod)]);
-        assert_eq!(shortfalls(&simulator), [Some(Shortfall::Unknown)]);
-    }
 }

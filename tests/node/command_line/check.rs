@@ -148,7 +148,10 @@ fn keys_may_be_missing_in_every_pod_that_has_its_keys_from_a_timeout() {
     assert_only_problem(&second, "keys_missing", "may have lacked some");
     for node in [&first, &second] {
         let line = node.client().get("/problems").text();
-        assert!(line.contains("by itself within") && !line.contains("backup"), "{line}");
+        assert!(
+            line.contains("by itself within") && line.contains("only if keys that you need"),
+            "{line}"
+        );
     }
 
     let third = addresses.start(2, &[patient]);
