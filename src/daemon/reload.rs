@@ -3,7 +3,7 @@
 //! One change to these files is often followed by more. So the thread polls often just after the
 //! start and after a change. At other times it polls rarely, so that an idle node stays asleep.
 
-use crate::node::{ChangeCheck, DefaultsDir, Node};
+use crate::node::{DefaultsDir, Node};
 use crate::sys::threads::supervise;
 use std::io;
 use std::sync::Arc;
@@ -12,9 +12,8 @@ use std::time::{Duration, Instant};
 /// The pause between two checks after the start or a change.
 const ACTIVE_PAUSE: Duration = Duration::from_millis(500);
 
-/// The pause between two checks once nothing has changed for [`IDLE_AFTER`].
+/// The pause between two checks once nothing has changed for this long.
 const IDLE_PAUSE: Duration = Duration::from_secs(10);
-const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 /// Starts the thread, unless there are no files to reload.
 pub fn start(node: &Arc<Node>, defaults: Option<DefaultsDir>) -> io::Result<()> {
@@ -30,13 +29,12 @@ pub fn start(node: &Arc<Node>, defaults: Option<DefaultsDir>) -> io::Result<()> 
 fn keep_reloading(node: &Node, mut defaults: Option<DefaultsDir>) {
     let mut changed_at = Instant::now();
     loop {
-        let is_idle = changed_at.elapsed() > IDLE_AFTER;
+        let is_idle = changed_at.elapsed() > IDLE_PAUSE;
         std::thread::sleep(if is_idle { IDLE_PAUSE } else { ACTIVE_PAUSE });
 
         let mut has_changed = false;
         if let Some(defaults) = &mut defaults {
-            let check = if is_idle { ChangeCheck::MetadataFirst } else { ChangeCheck::Contents };
-            has_changed |= defaults.reload(node, check);
+            has_changed |= defaults.reload(node);
         }
         for file in node.secrets.files() {
             if file.reload(&node.metrics) {

@@ -7,7 +7,7 @@
 mod scan;
 
 use super::state::{Node, wall_ms};
-use scan::{DirScan, ScanMode};
+use scan::DirScan;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,9 +27,6 @@ pub struct DefaultsDir {
     path: PathBuf,
     /// The findings of the scan that was last applied to the store. `None` until there is one.
     applied: Option<Findings>,
-    /// While the files' metadata has this hash, they need not be read again. It is set by a scan
-    /// that finds nothing new, unless there were warnings: a file that was left out is tried again.
-    metadata_hash: Option<u64>,
     failures_in_a_row: u64,
 }
 
@@ -40,27 +37,17 @@ struct Findings {
     warnings: Vec<String>,
 }
 
-/// How a reload finds out whether the files have changed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ChangeCheck {
-    /// Read all files.
-    Contents,
-    /// Read the files only if their metadata has changed. Use this only when nothing has changed
-    /// for a while, because timestamps are too coarse to tell quick edits apart.
-    MetadataFirst,
-}
-
 impl DefaultsDir {
     /// Reads the defaults into the node's store for the first time.
     pub fn load(node: &Node, path: &Path) -> Self {
         let mut dir = Self { path: path.to_owned(), ..Self::default() };
-        dir.reload(node, ChangeCheck::Contents);
+        dir.reload(node);
         dir
     }
 
     /// Brings the node's defaults up to date. Returns whether the files have changed.
-    pub fn reload(&mut self, node: &Node, check: ChangeCheck) -> bool {
-        let result = self.try_reload(node, check);
+    pub fn reload(&mut self, node: &Node) -> bool {
+        let result = self.try_reload(node);
         node.defaults_unreadable.store(result.is_err(), Relaxed);
 
         match result {
@@ -79,15 +66,10 @@ impl DefaultsDir {
     }
 
     /// Returns whether the files have changed.
-    fn try_reload(&mut self, node: &Node, check: ChangeCheck) -> io::Result<bool> {
-        if check == ChangeCheck::MetadataFirst && self.has_same_metadata(node)? {
-            return Ok(false);
-        }
-
-        let mut scan = DirScan::run(&self.path, &node.config, ScanMode::Contents)?;
+    fn try_reload(&mut self, node: &Node) -> io::Result<bool> {
+        let mut scan = DirScan::run(&self.path, &node.config)?;
         let findings = Findings::take_from(&mut scan);
         if self.applied.as_ref() == Some(&findings) {
-            self.metadata_hash = findings.warnings.is_empty().then(|| scan.metadata_hash());
             return Ok(false);
         }
 
@@ -97,7 +79,7 @@ impl DefaultsDir {
             drop(scan);
             std::thread::sleep(CONFIRMATION_PAUSE);
 
-            scan = DirScan::run(&self.path, &node.config, ScanMode::Contents)?;
+            scan = DirScan::run(&self.path, &node.config)?;
             let is_still_changing = Findings::take_from(&mut scan) != findings;
             if is_still_changing {
                 // Nothing is applied yet. The next reload tries again.
@@ -107,11 +89,6 @@ impl DefaultsDir {
 
         self.apply(node, scan, findings);
         Ok(true)
-    }
-
-    fn has_same_metadata(&self, node: &Node) -> io::Result<bool> {
-        let scan = DirScan::run(&self.path, &node.config, ScanMode::MetadataOnly)?;
-        Ok(self.metadata_hash == Some(scan.metadata_hash()))
     }
 
     fn apply(&mut self, node: &Node, scan: DirScan<'_>, findings: Findings) {
@@ -135,33 +112,5 @@ impl DefaultsDir {
 impl Findings {
     fn take_from(scan: &mut DirScan<'_>) -> Self {
         Self { digest: scan.defaults.digest(), warnings: std::mem::take(&mut scan.warnings) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::config::Config;
-    use crate::node::secrets::Secrets;
-    use std::fs;
-
-    #[test]
-    fn an_idle_node_notices_a_change_by_metadata() {
-        let path = std::env::temp_dir().join(format!("gossip-defaults-{}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-
-        let config = Config::new(|_| None).unwrap();
-        let node = Node::new(config.clone(), Secrets::load(&config).unwrap(), Default::default());
-        let mut dir = DefaultsDir::load(&node, &path);
-
-        for value in ["on", "off"] {
-            assert!(!dir.reload(&node, ChangeCheck::MetadataFirst));
-            assert!(dir.metadata_hash.is_some());
-
-            fs::write(path.join("flag"), value).unwrap();
-            assert!(dir.reload(&node, ChangeCheck::MetadataFirst));
-        }
-
-        fs::remove_dir_all(path).unwrap();
     }
 }

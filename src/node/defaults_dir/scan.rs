@@ -6,9 +6,7 @@ use std::collections::BinaryHeap;
 use std::ffi::OsString;
 use std::fmt;
 use std::fs::{self, File, Metadata};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Bounds the recursion, since symbolic links may form a loop.
@@ -22,38 +20,18 @@ const BYTE_ORDER_MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"]
 
 pub struct DirScan<'a> {
     config: &'a Config,
-    mode: ScanMode,
     pub defaults: Defaults,
     pub warnings: Vec<String>,
-    metadata_hasher: DefaultHasher,
     names_listed: usize,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ScanMode {
-    Contents,
-    /// No file is opened, and `defaults` stays empty.
-    MetadataOnly,
 }
 
 impl<'a> DirScan<'a> {
     /// Fails only if `dir` itself cannot be read.
-    pub fn run(dir: &Path, config: &'a Config, mode: ScanMode) -> io::Result<Self> {
-        let mut scan = Self {
-            config,
-            mode,
-            defaults: Defaults::default(),
-            warnings: Vec::new(),
-            metadata_hasher: DefaultHasher::new(),
-            names_listed: 0,
-        };
+    pub fn run(dir: &Path, config: &'a Config) -> io::Result<Self> {
+        let mut scan =
+            Self { config, defaults: Defaults::default(), warnings: Vec::new(), names_listed: 0 };
         scan.visit_folder(dir, "", 0)?;
         Ok(scan)
-    }
-
-    /// A hash that changes when a file is added, removed, replaced or written to.
-    pub fn metadata_hash(&self) -> u64 {
-        self.metadata_hasher.finish()
     }
 
     fn visit_folder(&mut self, dir: &Path, key_prefix: &str, depth: usize) -> io::Result<()> {
@@ -115,12 +93,6 @@ impl<'a> DirScan<'a> {
     fn visit_file(&mut self, path: &Path, key: &str, metadata: &Metadata) -> Result<(), LeftOut> {
         if key.len() > self.config.max_key_bytes {
             return Err(LeftOut::KeyTooLong { bytes: key.len(), limit: self.config.max_key_bytes });
-        }
-
-        let changed_at = (metadata.ctime(), metadata.ctime_nsec());
-        (key, metadata.ino(), metadata.len(), changed_at).hash(&mut self.metadata_hasher);
-        if self.mode == ScanMode::MetadataOnly {
-            return Ok(());
         }
 
         let value = self.read_value(path, metadata.len())?;
