@@ -1,14 +1,14 @@
 //! Runs an encrypted [`Session`] over a socket, so that the caller reads and writes plaintext.
 //!
 //! The handshake has three messages: the initiator's *call*, the responder's *answer*, and the
-//! initiator's *proof* that the call was not a replay. The call and the answer also carry the first
-//! bytes of the exchange. So there is no separate handshake phase: every read and write first
-//! completes the step of the handshake that is due.
+//! initiator's *proof* that the call was not a replay. The call also carries the first bytes of the
+//! exchange, and so may the answer of an older release. So an initiator has no separate handshake
+//! phase: its next read or write completes the handshake.
 
-use crate::core::wire::{Refusal, is_safe_to_replay};
+use crate::core::wire::Refusal;
 use crate::node::{Key, Node};
 use crate::peer::error::SealFailure;
-use crate::peer::sealing::SessionState::{Answering, Called, New, Open, Unproven};
+use crate::peer::sealing::SessionState::{Called, New};
 use crate::peer::sealing::{
     Broken, MAX_FRAME_BYTES, MAX_PAYLOAD_BYTES, Session, begins_frame, read_message,
 };
@@ -58,30 +58,13 @@ impl SealedStream {
         }
     }
 
-    /// Whether the peer's call may be answered before the proof has arrived. Doing so keeps an
-    /// exchange without differences at one round trip.
-    pub fn is_call_harmless(&self) -> bool {
-        is_safe_to_replay(&self.call_payload)
-    }
-
-    /// Whether the handshake is complete, so that nothing the peer has sent is a replay.
-    pub fn is_proven(&self) -> bool {
-        matches!(self.session.state(), Open(_))
-    }
-
-    /// Makes the peer prove that its call was not a replay, unless it already has.
+    /// Makes the peer prove that its call was not a replay.
     pub fn demand_proof(&mut self, socket: &mut PeerSocket) -> io::Result<()> {
-        if let Answering(_) = self.session.state() {
-            // The peer sends its proof only after our answer, which here has no payload.
-            self.send_frame(socket, &[])?;
-        }
-        self.read_proof_if_due(socket)
-    }
+        // The peer sends its proof only after our answer.
+        socket.restart_first_line_timeout();
+        self.send_frame(socket, &[])?;
 
-    fn read_proof_if_due(&mut self, socket: &mut PeerSocket) -> io::Result<()> {
-        if let Unproven(_) = self.session.state() {
-            self.receive_frame(socket, None, None).map_err(|_| SealFailure::Unproven)?;
-        }
+        self.receive_frame(socket, None, None).map_err(|_| SealFailure::Unproven)?;
         Ok(())
     }
 
@@ -113,7 +96,6 @@ impl SealedStream {
             return Ok(buffer.len());
         }
 
-        self.read_proof_if_due(socket)?;
         let answer_length = self.read_answer_if_due(socket, Some(buffer))?;
         if answer_length > 0 {
             return Ok(answer_length);
@@ -129,7 +111,6 @@ impl SealedStream {
     /// Sends as much as fits into one message, and returns how much that was.
     pub fn write(&mut self, socket: &mut PeerSocket, bytes: &[u8]) -> io::Result<usize> {
         // Each side sends only one message until the handshake is complete.
-        self.read_proof_if_due(socket)?;
         self.read_answer_if_due(socket, None)?;
 
         let length = bytes.len().min(MAX_PAYLOAD_BYTES);
@@ -185,10 +166,6 @@ impl SealedStream {
     fn send_frame(&mut self, socket: &mut PeerSocket, payload: &[u8]) -> io::Result<()> {
         let frame_bytes = payload.len() + FRAME_OVERHEAD_BYTES;
         self.frame.resize(self.frame.len().max(frame_bytes), 0);
-
-        if let Answering(_) = self.session.state() {
-            socket.restart_first_line_timeout();
-        }
 
         // A peer without a key reads our call as a line, and refuses it only at a line feed.
         // Without that refusal, a starting node would think that the peer does not answer, and

@@ -113,7 +113,7 @@ fn a_capture_of_sealed_exchanges_holds_nothing() {
 }
 
 #[test]
-fn an_exchange_without_news_takes_one_round_trip_on_a_new_connection() {
+fn only_the_first_exchange_on_a_connection_waits_for_a_proof() {
     let key = fresh_key();
     let (node, _file) = node(&key);
     let mut caller = Caller::new(&node, &key, "default");
@@ -122,12 +122,13 @@ fn an_exchange_without_news_takes_one_round_trip_on_a_new_connection() {
     assert!(first.len() < 128, "{}", first.len());
     caller.stream.write_all(&first).expect("the node reads");
 
-    // The node answers, but counts nothing before the proof: the first frame might be a copy.
-    let answer = caller.receive().expect("the node answers");
-    assert!(answer.contains("done "), "{answer:?}");
+    // The first frame might be a copy.
+    assert_eq!(caller.receive().as_deref(), Some(""));
     assert_eq!((node.count("nInSyncs"), node.count("nSealedSyncs")), (0, 0));
 
     caller.send("");
+    let answer = caller.receive().expect("the node answers");
+    assert!(answer.contains("done "), "{answer:?}");
     eventually("the exchange counts", || same(node.count("nSealedSyncs"), 1));
 
     // The connection is kept, and needs no handshake any more.
