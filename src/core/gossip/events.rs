@@ -2,7 +2,6 @@
 
 use super::member::Failure;
 use crate::core::exchange::Summary;
-use crate::core::wire::Subtree;
 use std::net::SocketAddr;
 
 #[derive(Debug)]
@@ -17,8 +16,6 @@ pub enum Event {
     MissedNews,
     /// A peer has asked us to repair our levels of the tree up to this height.
     Repair(u8),
-    /// A peer of an older release has delegated a part of its relay tree to us.
-    Relay(Subtree),
     /// The exchange that we opened with this address has ended, or failed for this reason.
     Ended(SocketAddr, Result<Outcome, Failure>),
     /// Our wall clock or a peer's has jumped.
@@ -41,9 +38,8 @@ impl Event {
             0 => None,
             height => Some(Self::Repair(height)),
         };
-        let relay = summary.subtree.map(Self::Relay);
 
-        [news, repair, relay].into_iter().flatten()
+        [news, repair].into_iter().flatten()
     }
 }
 

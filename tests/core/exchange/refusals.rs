@@ -73,7 +73,7 @@ fn a_second_hello_and_messages_of_the_wrong_role_are_refused() {
 }
 
 #[test]
-fn a_subtree_that_an_older_release_delegates_is_noted() {
+fn a_subtree_that_an_older_release_delegates_becomes_a_repair_of_all_levels() {
     let subtree = Subtree { tree: 1, size: 48 };
     let mut theirs = store(2);
     let mut responder = Exchange::respond(member());
@@ -81,7 +81,7 @@ fn a_subtree_that_an_older_release_delegates_is_noted() {
         assert!(responder.receive(&mut theirs, message, FRESH, WALL_MS).is_ok());
     }
 
-    assert_eq!(responder.summary().subtree, Some(subtree));
+    assert_eq!(responder.summary().height_to_repair, u8::MAX);
 }
 
 #[test]

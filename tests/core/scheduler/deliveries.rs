@@ -10,7 +10,7 @@ use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL_MS, store};
 use gossip_sidecar::news::Batch;
 use gossip_sidecar::{
-    Action, Event, ExchangeKind, NewsAgreement, Outcome, Store, Subtree, Summary, Waiting,
+    Action, Event, ExchangeKind, NewsAgreement, Outcome, Store, Summary, Waiting,
 };
 
 /// A pod that writes, and whose only links are those that a test gives it.
@@ -296,21 +296,6 @@ fn a_repair_is_handed_to_the_forwarders_below() {
         );
     }
     assert!(writer.calls_at(0).is_empty());
-}
-
-#[test]
-fn the_peers_that_an_older_release_delegates_are_called() {
-    for (peer_count, subtree, called_count) in [
-        (40, Subtree { tree: 0, size: 7 }, 7),
-        (40, Subtree { tree: 0, size: u32::MAX }, 40),
-        (40, Subtree { tree: 1, size: 7 }, 0),
-        (16, Subtree { tree: 1, size: 1 }, 16),
-        (16, Subtree { tree: 1, size: 0 }, 0),
-    ] {
-        let mut writer = Writer::with_peers(peer_count);
-        writer.pod.handle(Event::Relay(subtree));
-        assert_eq!(sorted(writer.finish_calls()), Vec::from_iter(1..=called_count), "{subtree:?}");
-    }
 }
 
 #[test]

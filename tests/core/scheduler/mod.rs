@@ -135,7 +135,7 @@ fn the_same_seed_leads_to_the_same_actions() {
         let mut calls = Vec::new();
         for step in 0..50 {
             if step % 5 == 0 {
-                pod.relay(20);
+                pod.repair_all();
             }
             let from_ms = step * 700;
             calls.extend(calls_until(&mut pod, from_ms, from_ms + 699, &mut random_outcome));

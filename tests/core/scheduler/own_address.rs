@@ -16,7 +16,7 @@ fn the_advertise_address_is_never_called() {
         assert_eq!(pod.peers(), [1, 2, 4, 5]);
 
         for now_ms in [0, 20_000, 40_000] {
-            pod.relay(5);
+            pod.repair_all();
             let calls = calls_until(&mut pod, now_ms, now_ms + 19_000, |_| LEARNED_IT);
             assert!(calls.len() > 20 && !peers(&calls).contains(&3), "{calls:?}");
         }
@@ -24,7 +24,7 @@ fn the_advertise_address_is_never_called() {
 }
 
 #[test]
-fn an_address_that_turns_out_to_be_the_own_one_is_left_out_and_begins_the_ring() {
+fn an_address_that_turns_out_to_be_the_own_one_is_left_out() {
     let mut pod = Pod::new(HOUR_MS, 1);
     pod.set_peers((1..=8).collect(), 0);
     pod.waiting = Waiting::Somebody;
@@ -38,8 +38,8 @@ fn an_address_that_turns_out_to_be_the_own_one_is_left_out_and_begins_the_ring()
     assert!(peers(&calls).contains(&5));
     assert_eq!(pod.peers(), [1, 2, 3, 4, 6, 7, 8]);
 
-    pod.relay(4);
-    assert_eq!(sorted(peers(&calls_at(&mut pod, 1, |_| KNEW_IT))), [1, 6, 7, 8]);
+    pod.repair_all();
+    assert_eq!(sorted(peers(&calls_at(&mut pod, 1, |_| KNEW_IT))), [1, 2, 3, 4, 6, 7, 8]);
 
     pod.set_peers((1..=9).collect(), 2);
     assert_eq!(pod.peers(), [1, 2, 3, 4, 6, 7, 8, 9], "it stays left out");

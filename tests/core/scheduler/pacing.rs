@@ -25,8 +25,8 @@ fn a_peer_that_always_has_more_is_not_asked_for_ever() {
 #[test]
 fn a_large_map_is_fetched_without_a_wait_for_rounds() {
     const EXCHANGES: usize = 300;
-    let mut pod = idle_pod(20);
-    pod.relay(1);
+    let mut pod = idle_pod(1);
+    pod.repair_all();
 
     let mut left = EXCHANGES;
     let calls = calls_until(&mut pod, 1_000, HOUR_MS / 2, |_| {
@@ -43,7 +43,7 @@ fn a_large_map_is_fetched_without_a_wait_for_rounds() {
 #[test]
 fn deliveries_come_before_a_peer_that_has_more() {
     let mut pod = idle_pod(7);
-    pod.relay(7);
+    pod.repair_all();
     let calls = calls_at(&mut pod, 1, |call| match call.peer {
         4 => MOVED_NOTHING,
         _ => KNEW_IT,

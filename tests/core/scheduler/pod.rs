@@ -6,7 +6,7 @@ use fastrand::Rng;
 use gossip_sidecar::news::Outbox;
 use gossip_sidecar::{
     Action, Completeness, Discovery, Environment, Event, Failure, Members, NameKind, NewsAgreement,
-    Outcome, Question, Resolution, Scheduler, Subtree, Summary, Waiting,
+    Outcome, Question, Resolution, Scheduler, Summary, Waiting,
 };
 
 pub struct Pod {
@@ -83,9 +83,9 @@ impl Pod {
         scheduler.step(members, outbox, now_ms)
     }
 
-    /// An older release asks the pod to pass a write on to this many peers.
-    pub fn relay(&mut self, size: u32) {
-        self.handle(Event::Relay(Subtree { tree: 0, size }));
+    /// A peer asks the pod to pass a write on to all levels of its tree.
+    pub fn repair_all(&mut self) {
+        self.handle(Event::Repair(u8::MAX));
     }
 
     /// The process with the same id as its address calls the pod.
