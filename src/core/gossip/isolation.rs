@@ -16,9 +16,6 @@ pub const HEARTBEAT_MS: u64 = 1_000;
 /// A longer gap between two heartbeats means that the process was halted.
 const MAX_HEARTBEAT_GAP_MS: u64 = HEARTBEAT_MS * 3 / 2;
 
-/// A connection that is accepted within this time after a halt may have queued up during the halt.
-const BACKLOG_WINDOW_MS: u64 = 1_000;
-
 /// A reading of both of a node's clocks.
 #[derive(Clone, Copy, Default)]
 pub struct Now {
@@ -36,7 +33,7 @@ pub struct Epoch {
 impl Epoch {
     /// Whether calls that queued up during the halt may still be waiting to be accepted.
     fn has_just_begun(self, uptime_ms: u64) -> bool {
-        uptime_ms < self.began_at_uptime_ms + BACKLOG_WINDOW_MS
+        uptime_ms < self.began_at_uptime_ms + HEARTBEAT_MS
     }
 }
 

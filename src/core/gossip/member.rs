@@ -32,7 +32,7 @@ pub const SETTLED_MS: u64 = 10_000;
 const MIN_PAUSE_MS: u64 = 1_000;
 
 /// The longest pause: by then the address may belong to a new pod.
-const MAX_PAUSE_MS: u64 = 5_000;
+pub(super) const MAX_PAUSE_MS: u64 = 5_000;
 
 /// Once the pause has grown to this, with the third failure, news no longer waits for the peer.
 const GIVE_UP_AT_PAUSE_MS: u64 = 4 * MIN_PAUSE_MS;

@@ -9,15 +9,12 @@ use super::group::LoneLookUps;
 use super::hearsay::{complete_identity, record_hearsay};
 use super::isolation::Now;
 use super::lifecycle::{Lifecycle, Ready};
-use super::member::Member;
+use super::member::{MAX_PAUSE_MS, Member};
 use super::members::Members;
 use super::recovery::{NodeSettings, Recovery};
 use crate::core::exchange::{Exchange, Identity, Summary};
 use crate::core::store::{KnownToHave, Store, key_hash};
 use std::net::SocketAddr;
-
-/// The pause between two calls to a peer while the node has no room for the group's values.
-const STALLED_PAUSE_MS: u64 = 5_000;
 
 pub struct GossipState {
     pub members: Members,
@@ -117,7 +114,7 @@ impl GossipState {
         // A starting node calls five times a second, and a stalled roll-out may last for hours.
         let is_outgrown = self.lifecycle.outgrown_by(&self.members).is_some();
         if is_outgrown && summary.taken == 0 {
-            self.members.update(peer, |pod| pod.back_off.retry_at(uptime_ms + STALLED_PAUSE_MS));
+            self.members.update(peer, |pod| pod.back_off.retry_at(uptime_ms + MAX_PAUSE_MS));
         }
 
         // A full peer lacks keys itself, so another pod may yet show that they do not fit here.
