@@ -102,6 +102,8 @@ pub struct Outbound {
     pub news: NewsSupport,
     /// See [`Summary::marks_told`](crate::core::exchange::Summary).
     pub marks_told: Option<u64>,
+    /// See [`KnownToHave`](crate::core::store::KnownToHave).
+    pub pushed_revision: u64,
     /// Whether the segment size is limited, because the path seems to drop large packets.
     pub has_small_packets: bool,
     /// Since when the socket has had no room for news.
@@ -115,6 +117,7 @@ impl Outbound {
             version: *WIRE_VERSIONS.start(),
             news: NewsSupport::Offered,
             marks_told: None,
+            pushed_revision: 0,
             has_small_packets,
             full_since: None,
         }

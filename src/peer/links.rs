@@ -126,10 +126,11 @@ impl Links {
     /// Takes the connection to a peer for an exchange.
     pub fn take(&self, peer: SocketAddr) -> Option<Outbound> {
         let LinkState { gossip, host } = &mut *self.lock();
-        gossip.lend_link(host, peer);
+        let pushed_revision = gossip.lend_link(host, peer);
 
-        let outbound = host.kept.take(peer, Instant::now());
+        let mut outbound = host.kept.take(peer, Instant::now());
         host.publish_count();
+        outbound.as_mut()?.pushed_revision = pushed_revision;
         outbound
     }
 

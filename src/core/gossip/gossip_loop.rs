@@ -144,13 +144,15 @@ impl GossipLoop {
     }
 
     /// Sends a peer its news before an exchange takes over its link, so that the exchange finds the
-    /// maps equal.
-    pub fn lend_link(&mut self, host: &mut impl GossipHost, peer: SocketAddr) {
+    /// maps equal. Returns the revision up to which the link has carried our writes; 0 if unknown.
+    pub fn lend_link(&mut self, host: &mut impl GossipHost, peer: SocketAddr) -> u64 {
         let may_send = host.has_link(peer) && !self.last_complete.is_isolated(host.now());
+        self.batch.revision = 0;
         if may_send && self.send_batches(host, peer).is_err() {
             self.outbox.note_lost_link(peer);
         }
         self.outbox.lend_link(peer);
+        self.batch.revision
     }
 
     fn send_unless_held(&mut self, host: &mut impl GossipHost) {

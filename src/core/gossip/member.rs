@@ -507,7 +507,7 @@ impl Process {
     }
 
     pub(super) fn known(&self) -> KnownToHave {
-        KnownToHave { node: Some(self.node), revision: self.known_revision }
+        KnownToHave { node: Some(self.node), revision: self.known_revision, pushed_revision: 0 }
     }
 
     /// Whether another call to the process would tell us nothing new, as of our `revision`.

@@ -55,6 +55,8 @@ pub struct Batch {
     pub records: u64,
     /// Whether further news is waiting for the peer.
     pub has_more: bool,
+    /// The store's revision, if this batch leaves no news behind for the peer; else 0.
+    pub revision: u64,
 }
 
 /// What came of an exchange with a peer.
@@ -367,6 +369,7 @@ impl Cursor {
         }
         self.skip_to(end);
         out.has_more = end < updates.end();
+        out.revision = if out.has_more || self.is_being_repaired() { 0 } else { store.revision() };
     }
 
     /// Writes as many records as fit, and returns the index at which the next batch begins.

@@ -210,21 +210,33 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
         put(&mut initiator, &format!("news-{index}"), 8);
     }
     let first = exchange(&mut initiator, &mut responder, WALL_MS);
-    let known = KnownToHave { node: first.initiator.peer, revision: first.initiator.revision };
+    let known = KnownToHave {
+        node: first.initiator.peer,
+        revision: first.initiator.revision,
+        pushed_revision: 0,
+    };
 
     let idle = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 1);
     assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
 
     // The other way round: the responder knows as much of the initiator.
-    let known = KnownToHave { node: first.responder.peer, revision: first.responder.revision };
+    let known = KnownToHave {
+        node: first.responder.peer,
+        revision: first.responder.revision,
+        pushed_revision: 0,
+    };
     let idle = exchange_knowing(&mut responder, &mut initiator, known, WALL_MS + 1);
     assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
 
     // Only the new update is sent.
     put(&mut initiator, "one more", 8);
-    let known = KnownToHave { node: first.initiator.peer, revision: first.initiator.revision };
+    let known = KnownToHave {
+        node: first.initiator.peer,
+        revision: first.initiator.revision,
+        pushed_revision: 0,
+    };
     let next = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 2);
     assert_agree(&next, &initiator, &responder);
     assert_eq!((next.round_trips(), next.initiator.sent, next.initiator.given), (1, 1, 1));
@@ -234,7 +246,7 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
 fn a_peer_that_is_wrongly_thought_to_know_the_news_still_gets_it() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "news", 8);
-    let wrong = KnownToHave { node: Some(2), revision: u64::MAX };
+    let wrong = KnownToHave { node: Some(2), revision: u64::MAX, pushed_revision: 0 };
 
     let outcome = exchange_knowing(&mut initiator, &mut responder, wrong, WALL_MS);
 

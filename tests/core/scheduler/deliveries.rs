@@ -5,7 +5,6 @@
 //! the address 0, so its forwarders are at the powers of two.
 
 use super::pod::Pod;
-use super::sorted;
 use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL_MS, store};
 use gossip_sidecar::news::Batch;

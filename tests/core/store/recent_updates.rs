@@ -73,7 +73,7 @@ fn a_peer_is_not_told_what_it_has_sent_or_is_known_to_have() {
     let _ = store.merge(value("theirs", Version::new(WALL_MS, 0, 9), b"v"), WALL_MS);
     store.recent_updates.set_sender_of_latest(9);
 
-    let known = |node, revision| KnownToHave { node, revision };
+    let known = |node, revision| KnownToHave { node, revision, pushed_revision: 0 };
     assert_eq!(offered_to(&store, known(None, 0), WALL_MS), ["theirs", "ours"]);
     assert_eq!(offered_to(&store, known(Some(8), revision), WALL_MS), ["theirs"]);
     assert_eq!(offered_to(&store, known(Some(9), 0), WALL_MS), ["ours"]);

@@ -140,3 +140,19 @@ fn a_large_value_goes_down_the_tree_by_exchanges() {
     cluster.nodes[0].write("large", &value);
     cluster.wait_for("large", &value);
 }
+
+#[test]
+fn a_confirmed_write_travels_once() {
+    let cluster = linked_cluster(3);
+
+    // A call from the start of the group may still hold a link, and then carries the write instead.
+    eventually("the hello does not repeat what the link has carried", || {
+        let sent = cluster.sum("nRecordsSent");
+        for _ in 0..20 {
+            let response =
+                cluster.nodes[0].request("PUT", "/map/probe?replicas=2&wait=30s", b"new");
+            assert_eq!(response.status, 204);
+        }
+        same(cluster.sum("nRecordsSent") - sent, 2 * 20)
+    });
+}
