@@ -1,6 +1,6 @@
-//! A pool of threads that grows and shrinks with demand.
+//! A pool of threads that grows with demand.
 //!
-//! The pool's last thread never exits. So even if the process cannot start any more threads, the
+//! The pool starts with one thread. So even if the process cannot start any more threads, the
 //! tasks still run, one after the other.
 //!
 //! The pool limits the number of threads, but not the number of queued tasks. The caller has to
@@ -12,10 +12,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
-
-/// A thread exits after being idle for this long.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 type Work<T> = Box<dyn Fn(T) + Send + Sync>;
 
@@ -33,10 +29,6 @@ struct TaskQueue<T> {
     threads: usize,
     /// Threads without a task, including those that are being started.
     idle: usize,
-    /// [`IDLE_TIMEOUT`], except in tests.
-    idle_timeout: Duration,
-    /// When the pool last started a thread.
-    grown_at: Instant,
 }
 
 impl<T: Send + 'static> Pool<T> {
@@ -46,13 +38,7 @@ impl<T: Send + 'static> Pool<T> {
         max_threads: usize,
         work: impl Fn(T) + Send + Sync + 'static,
     ) -> io::Result<Arc<Self>> {
-        let queue = TaskQueue {
-            tasks: VecDeque::new(),
-            threads: 0,
-            idle: 0,
-            idle_timeout: IDLE_TIMEOUT,
-            grown_at: Instant::now(),
-        };
+        let queue = TaskQueue { tasks: VecDeque::new(), threads: 0, idle: 0 };
         let pool = Arc::new(Self {
             name,
             max_threads,
@@ -67,7 +53,6 @@ impl<T: Send + 'static> Pool<T> {
 
     /// Runs a task at once if there is a thread for it, and otherwise in its turn.
     pub fn run(self: &Arc<Self>, task: T) {
-        // No thread exits while a task is queued. So the task is queued before threads are counted.
         let mut queue = lock(&self.queue);
         queue.tasks.push_back(task);
 
@@ -84,7 +69,6 @@ impl<T: Send + 'static> Pool<T> {
     fn add_thread(self: &Arc<Self>, mut queue: MutexGuard<'_, TaskQueue<T>>) -> io::Result<()> {
         queue.threads += 1;
         queue.idle += 1;
-        queue.grown_at = Instant::now();
         drop(queue);
 
         let pool = self.clone();
@@ -100,41 +84,20 @@ impl<T: Send + 'static> Pool<T> {
 
     fn keep_working(&self) {
         let mut queue = lock(&self.queue);
-        while let Some(task) = self.next_task(queue) {
+        loop {
+            let Some(task) = queue.tasks.pop_front() else {
+                queue = self.task_arrived.wait(queue).unwrap_or_else(PoisonError::into_inner);
+                continue;
+            };
+            queue.idle -= 1;
+            drop(queue);
+
             // A panic costs only its task, and the panic hook has logged it.
             let _ = catch_unwind(AssertUnwindSafe(|| (self.work)(task)));
 
             queue = lock(&self.queue);
             queue.idle += 1;
         }
-    }
-
-    /// Waits for a task; `None` if this thread is to exit.
-    fn next_task(&self, mut queue: MutexGuard<'_, TaskQueue<T>>) -> Option<T> {
-        let has_no_task = |queue: &mut TaskQueue<T>| queue.tasks.is_empty();
-        let timeout = queue.idle_timeout;
-
-        // A timeout alone would not shrink the pool: idle threads are woken in turn, so occasional
-        // tasks restart the timeout of each. Once the pool has stopped growing, a thread therefore
-        // exits at once if no task is queued and another thread is idle. `idle` includes this one.
-        let is_surplus = queue.idle > 1 && queue.grown_at.elapsed() > timeout;
-        if !is_surplus {
-            let waited = self.task_arrived.wait_timeout_while(queue, timeout, has_no_task);
-            (queue, _) = waited.unwrap_or_else(PoisonError::into_inner);
-        }
-
-        let is_last_thread = queue.threads == 1;
-        if is_last_thread {
-            let waited = self.task_arrived.wait_while(queue, has_no_task);
-            queue = waited.unwrap_or_else(PoisonError::into_inner);
-        }
-
-        let task = queue.tasks.pop_front();
-        queue.idle -= 1;
-        if task.is_none() {
-            queue.threads -= 1;
-        }
-        task
     }
 }
 
@@ -144,6 +107,7 @@ mod tests {
     use std::collections::HashSet;
     use std::sync::mpsc::{Receiver, Sender, channel};
     use std::thread::{ThreadId, current};
+    use std::time::Duration;
 
     /// The task with this number panics when it is ended.
     const PANICKING_TASK: u32 = 13;
@@ -170,7 +134,7 @@ mod tests {
         }
 
         fn next_begun(&self) -> (u32, ThreadId) {
-            self.begun.recv_timeout(IDLE_TIMEOUT).expect("a task begins")
+            self.begun.recv_timeout(Duration::from_secs(60)).expect("a task begins")
         }
 
         /// Runs two tasks, neither of which ends before both have begun. Returns their threads.
@@ -195,35 +159,6 @@ mod tests {
         let test = TestPool::new(8);
         let threads: HashSet<ThreadId> = (0..20).flat_map(|_| test.run_two()).collect();
         assert_eq!(threads.len(), 2);
-
-        // Once the pool has stopped growing, a thread that finds another one idle exits.
-        lock(&test.pool.queue).grown_at -= 2 * IDLE_TIMEOUT;
-        test.run_two();
-        assert_eq!(lock(&test.pool.queue).threads, 1);
-    }
-
-    #[test]
-    fn a_task_gets_a_thread_even_if_the_idle_one_exits_just_then() {
-        let (end, ended) = channel();
-        let pool = Pool::start("test", 8, move |hold: Option<Receiver<()>>| match hold {
-            Some(hold) => while hold.recv().is_ok() {},
-            None => end.send(current().id()).unwrap(),
-        });
-        let pool = pool.unwrap();
-
-        // The thread that never exits stays busy, so a task that is left to it does not end.
-        let (_holder, hold) = channel();
-        pool.run(Some(hold));
-
-        let mut threads = HashSet::new();
-        for round in 0..5_000 {
-            lock(&pool.queue).idle_timeout = Duration::from_micros(round % 50);
-            std::thread::sleep(Duration::from_micros(round % 7));
-
-            pool.run(None);
-            threads.insert(ended.recv_timeout(6 * IDLE_TIMEOUT).expect("the task gets a thread"));
-        }
-        assert!(threads.len() > 8, "no thread has exited");
     }
 
     #[test]
