@@ -39,8 +39,8 @@ returning "one bystander uses up the wait of all" gossip/recovery.rs 'if standin
 lone_pod() {
     mutation "lone pods: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::lone_pods
 }
-lone_pod "one DNS answer makes a pod alone" gossip/members.rs 'has_lasted && self' '(has_lasted || true) && self'
-lone_pod "a DNS outage counts as being alone" gossip/members.rs '&& !self.discovery.is_silent() && !self.has_other_pod()' '&& !self.has_other_pod()'
+lone_pod "one DNS answer makes a pod alone" gossip/group.rs 'has_lasted && is_list' '(has_lasted || true) && is_list'
+lone_pod "a DNS outage counts as being alone" gossip/group.rs '&& !members.discovery.is_silent()' ''
 lone_pod "a guest's TOMBSTONE_TTL is adopted" exchange/conclusions.rs 'if !self.summary.peer_is_draining {' 'if true {'
-lone_pod "each Job waits for a single replica" gossip/recovery.rs 'can_ask_peers && !members.stays_alone()' 'can_ask_peers'
-lone_pod "a guest keeps a pod from being alone" gossip/members.rs 'member.process.is_some() && !member.is_guest();' 'member.process.is_some();'
+lone_pod "each Job waits for a single replica" gossip/recovery.rs 'can_ask_peers && !is_alone' 'can_ask_peers'
+lone_pod "a guest keeps a pod from being alone" gossip/group.rs 'member.process.is_some() && !member.is_guest();' 'member.process.is_some();'

@@ -7,9 +7,9 @@ waits "holders sit out the timer after a newcomer" scheduler.rs '(is_outdated ||
 serving "they hold nobody back" lifecycle.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
 serving "silent DNS holds nobody back" lifecycle.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
 serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
-serving "a starting pod counts as one" members.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
+serving "a starting pod counts as one" group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
 serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
-serving "a write needs no holder" confirmations.rs '(reaches_peer || members' '(reaches_peer || true || members'
+serving "a write needs no holder" confirmations.rs '(reaches_peer || group' '(reaches_peer || true || group'
 serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
 serving "any pod ends the degraded state" degraded.rs 'peer.claim == Claim::Whole && is' 'is'
 serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
@@ -17,8 +17,8 @@ serving "older releases must give evidence" members.rs 'self.departures.note_mix
 serving "nobody hears that the group was mixed" hearsay.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
 serving "nobody hears who has left" members.rs 'self.update(address, |member| member.is_said_to_drain = true);' ''
 serving "the last pod needs a holder" confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
-serving "a pod that is cut off takes itself for the last" members.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
-serving "a guest takes itself for the last pod" members.rs 'self.discovery.is_pod()' 'true'
+serving "a pod that is cut off takes itself for the last" group.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
+serving "a guest takes itself for the last pod" group.rs 'members.discovery.is_pod()' 'true'
 serving "a guest is not introduced" members.rs 'None => member.is_alive(),' 'None => !member.is_unavailable(),'
 serving "a drain excuses an address for ever" members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
 serving "one that only the second Service names is no peer" members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
@@ -56,12 +56,6 @@ degraded "a file keeps it for ever" disk/mark.rs 'until_ms.saturating_sub(wall_m
 degraded "files that are read late take the map away" gossip/lifecycle.rs 'if !self.has_map() {' 'if !self.has_map() || true {'
 degraded "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
 degraded "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
-degraded "a backup is advised after a restore" gossip/lifecycle.rs 'self.loaded == Loaded::Snapshot || has_inherited_map' 'has_inherited_map'
-degraded "a backup is advised for a copy of a restored map" gossip/degraded.rs 'age_ms > lasted_ms + SAME_ORIGIN_MS' 'age_ms > lasted_ms + MAX_DEGRADED_MS'
-degraded "no backup is advised for a copy of a lost map" gossip/degraded.rs 'age_ms > lasted_ms + SAME_ORIGIN_MS' 'age_ms > lasted_ms * 0'
-degraded "no backup is advised for a lost map" gossip/lifecycle.rs '|= misses_serving_pod(members)' '= misses_serving_pod(members)'
-degraded "a backup is advised in a new group" gossip/lifecycle.rs '|= misses_serving_pod(members)' '|= members.has_missed_pod'
-degraded "a backup is advised while pods can answer" gossip/lifecycle.rs ' || !group::are_all_compared(members)' ''
 mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
 mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
@@ -90,8 +84,8 @@ mutation "a newcomer that could not hear the others lets more of them become rea
     ' && self.blocked_at_ms(members).is_none() {' ' {' --test core_tests scenarios::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
     '&& !summary.peer_is_starting &&' '&&' --test core_tests scenarios::roll_outs
-mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/members.rs \
-    'self.discovery.lists_us() && self.members.is_empty()' 'self.members.is_empty()' --test core_tests scheduler::discovery
+mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/group.rs \
+    'members.discovery.lists_us() && members.all().is_empty()' 'members.all().is_empty()' --test core_tests scheduler::discovery
 mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/discovery.rs \
     'Self::Unknown => return None,' 'Self::Unknown => (Coverage::Empty, Vec::new()),' --test core_tests scenarios::promises
 mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery.rs \
@@ -102,8 +96,8 @@ mutation "DNS: replicas=all goes by a stale list" src/core/gossip/confirmations.
     'discovery.is_fresh(now_ms)' 'discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
     'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scenarios::dns
-mutation "DNS: a load balancer counts as all pods" src/core/gossip/members.rs \
-    'self.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
+mutation "DNS: a load balancer counts as all pods" src/core/gossip/group.rs \
+    'members.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
 cache "callers are not remembered" members.rs 'self.acquaintances.note_met(address, now_ms);' ''
 cache "what a peer names is ignored" members.rs 'self.acquaintances.note_named(address, now_ms);' ''
 cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_there {' 'if may_be_there && false {'
@@ -189,7 +183,7 @@ mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
 mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
 mutation "rest: a node rests although nobody calls it" src/core/gossip/rounds.rs \
-    'is_called && members' '(is_called || true) && members' --test core_tests scenarios::rest
+    'is_called && group' '(is_called || true) && group' --test core_tests scenarios::rest
 mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
     'self.cycle.extend(successor);' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \

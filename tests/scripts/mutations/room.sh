@@ -36,7 +36,7 @@ room "the setting of a pod that has drained counts for an hour" gossip/tombstone
 room "a listed pod that has never answered holds nothing up" gossip/tombstone_ttls.rs ' || unknown_pod.is_some())' ')'
 room "a silent pod's setting is not passed on" exchange/mod.rs 'lines.push(Extension::Keeps { ttl_ms, pod });' 'let _ = (ttl_ms, pod);'
 room "a guest goes by its own setting" gossip/tombstone_ttls.rs ' || self.is_guest)' ')'
-room "a pod counts its absence by its own setting" gossip/recovery.rs 'is_isolated(now, self.shortest_ttl_ms)' 'is_isolated(now, self.settings.tombstone_ttl_ms)'
+room "a pod counts its absence by its own setting" gossip/recovery.rs 'members.tombstone_ttls.shortest_ms(' '('
 room "a rewrite has no slack" store/map.rs 'expires_ms + REWRITE_SLACK_MS' 'expires_ms + REWRITE_SLACK_MS * 0'
 room "a roll-back does not stall" gossip/lifecycle.rs '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))'
 room "tombstones crowd out values in a roll-back" exchange/room.rs 'record.is_tombstone()
@@ -56,3 +56,10 @@ room_test "the purge of a deleted login is not saved" store/unsaved.rs 'hid_unex
 room_test "files that do not fit delete nothing" disk/saver/merge.rs 'if deletes_stored_value {' 'if false && deletes_stored_value {' journal::sharing
 room_test "files that do not fit are read less often than tombstones last" disk/saver/inventory.rs 'own_ttl_ms()) / 2)' 'own_ttl_ms()) * 9)' journal::sharing
 room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_quota {' 'if false && self.may_outgrow_quota {' journal::churn
+
+# Large maps, and old groups.
+room_test "full maps are compared in one go" exchange/comparison.rs 'self.walk == Walk::Whole &&' 'false &&' exchange::full
+room "purged tombstones stay in the files" store/unsaved.rs 'self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
+mutation "an inherited version vector is sorted" src/core/exchange/isolation.rs \
+    'let mut seen = store.seen_for_peer();' 'let mut seen = store.seen_for_peer(); seen.chunks_mut(32).for_each(|line| line.sort_by_key(|item| item.node));' \
+    --test core_tests absences::old_group

@@ -67,7 +67,7 @@ mutation "the others' clocks are forgotten between rare rounds" src/core/store/p
 mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
     'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib peer_clocks::
 mutation "an isolation of any length counts" src/core/gossip/isolation.rs \
-    'passed_ms > tombstone_ttl_ms / 2' 'passed_ms > 0' \
+    'passed_ms > self.shortest_ttl_ms / 2' 'passed_ms > 0' \
     --lib isolation::
 mutation "a halted process reads what waited in its sockets" src/core/gossip/isolation.rs \
     'self.epoch = Epoch { began_at_uptime_ms: uptime_ms };' '' --test core_tests scenarios::isolation::records_that_waited
@@ -176,7 +176,7 @@ clocks "a visitor's uptime is forgotten" store/peer_clocks.rs \
 mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
     'self.has_been_alone = true;' '' --lib peer_clocks::
 clocks "a guest has a vote" gossip/member.rs '!self.is_listed && self.is_draining()' 'false'
-clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'self.clock_voters().next().is_none()' 'self.all().is_empty()'
+clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'clock_voters(&self.members).next().is_none()' 'self.members.all().is_empty()'
 clocks "a former peer's clock goes unreported" gossip/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
 clocks "versions from the future go unreported" gossip/clock_fault.rs 'return Some(Self::OwnVersions { ahead_ms });' ''
 clocks "an early expiry goes unreported" gossip/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
