@@ -7,34 +7,21 @@ mod help;
 mod guesses;
 mod command_line;
 
-// Input, output and errors.
+// Output and errors.
 mod error;
 mod output;
-mod input;
-mod export_line;
 
 // Talking to a sidecar.
 #[warn(missing_docs)]
 pub mod client;
-mod scan;
-mod follow;
-mod follow_prefix;
+mod commands;
 
-// The commands.
-mod read;
-mod write;
-mod du;
-mod watch;
-mod mirror;
-mod import;
-mod check;
+// Running sidecars on this machine.
+mod export_line;
 mod dev;
-#[cfg(feature = "processes")]
-mod exec;
 #[cfg(feature = "processes")]
 mod demo;
 
-use self::client::ApiClient;
 use self::command_line::CommandLine;
 use self::error::{Cause, CommandError, CommandResult, failed, usage};
 use self::output::{note, print};
@@ -75,55 +62,7 @@ fn dispatch(line: &CommandLine) -> CommandResult {
         ("demo", []) => run_demo(line),
         ("sizing", []) => print_sizing(line),
         ("keygen", []) => print(daemon::fresh_key().map_err(failed)?.as_bytes()),
-        _ => dispatch_to_sidecar(line, &arguments),
-    }
-}
-
-/// The commands that talk to a running sidecar.
-fn dispatch_to_sidecar(line: &CommandLine, arguments: &[&str]) -> CommandResult {
-    // Created on demand, so that wrong arguments are reported before a wrong address or token.
-    let client = || ApiClient::new(line);
-    let prefix_argument = arguments.first().copied().unwrap_or_default();
-
-    match (line.command(), arguments, line.option("prefix")) {
-        ("health", [], _) if line.has("ready") => read::show(&client()?, "/readyz"),
-        ("health", [], _) => read::show(&client()?, "/healthz"),
-        ("stats", [], _) => read::show(&client()?, "/stats"),
-        ("peers", [], _) => read::show(&client()?, "/peers"),
-        ("check", [], _) => check::run(line),
-
-        ("get", [], Some(prefix)) => read::list_values(&client()?, prefix),
-        ("get", keys @ [_, ..], None) => read::get(&client()?, keys),
-
-        ("put", [key] | [key, "-"], _) => write::put_from_stdin(&client()?, key),
-        ("put", [key, value], _) => write::put(&client()?, key, value.as_bytes()),
-
-        ("del", [], Some(prefix)) => write::delete_prefix(&client()?, prefix),
-        ("del", [], None) if line.has("all") => write::delete_prefix(&client()?, ""),
-        ("del", keys @ [_, ..], None) if !line.has("all") => write::delete(&client()?, keys),
-
-        ("ls" | "list", [] | [_], _) if line.has("values") || line.has("json") => {
-            read::list_values(&client()?, prefix_argument)
-        }
-        ("ls" | "list", [] | [_], _) => read::list_keys(&client()?, prefix_argument),
-        ("du", [] | [_], _) => du::run(&client()?, prefix_argument),
-
-        ("watch", [], Some(prefix)) => watch::watch_prefix(&client()?, prefix),
-        ("watch", [key], None) => watch::watch_key(&client()?, key),
-
-        ("mirror", [prefix, folder], _) => mirror::run(&client()?, prefix, folder.as_ref()),
-
-        ("export", [] | [_], _) => read::export(&client()?, prefix_argument),
-        ("import", [] | ["-"], _) => import::run(&client()?, None),
-        ("import", [path], _) => import::run(&client()?, Some(path)),
-
-        ("get" | "del" | "watch", [_, ..], Some(_)) => {
-            let command = line.command();
-            Err(usage(format!("{command} takes either keys or --prefix PREFIX, not both")))
-        }
-        (command, ..) => Err(usage(format!(
-            "wrong number of arguments for {command}; see `gossip-sidecar help {command}`"
-        ))),
+        _ => commands::run(line, &arguments),
     }
 }
 

@@ -81,7 +81,7 @@ changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
 changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/kept.rs \
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
-changed "an export has no ttl" '0.2.0 exports' 'has ttl and default' src/cli/scan.rs \
+changed "an export has no ttl" '0.2.0 exports' 'has ttl and default' src/cli/commands/scan.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'
 changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/reports.rs \
     '"HEAD", "/readyz")' '"HEAD", "/ready")'
@@ -97,7 +97,7 @@ changed "the marker of unready files has another name" 'marker files' 'removes t
     '= ".unready"' '= ".early"'
 changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \
     '= ".damage"' '= ".harm"'
-changed "the mirror's trees have another name" '0.4.0 mirror' 'continues the folder' src/cli/mirror/generations.rs \
+changed "the mirror's trees have another name" '0.4.0 mirror' 'continues the folder' src/cli/commands/mirror/generations.rs \
     '= "..mirror-"' '= "..tree-"'
 changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same' src/api/flags.rs \
     '\"reason\":\"STATIC\"' '\"reason\":\"CACHED\"'

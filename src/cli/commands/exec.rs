@@ -1,7 +1,7 @@
 //! `--exec COMMAND`: runs a shell command after a change.
 
-use super::error::{CommandError, CommandResult, failed};
-use super::output::note;
+use crate::cli::error::{CommandError, CommandResult, failed};
+use crate::cli::output::note;
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
 

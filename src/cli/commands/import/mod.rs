@@ -13,12 +13,12 @@ mod writer;
 
 use self::shapes::InputFormat;
 use self::writer::{BATCH_BYTES, BatchWriter, Tally};
-use super::client::ApiClient;
-use super::command_line::CommandLine;
-use super::error::{CommandError, CommandResult, failed, usage};
 use super::input::{UntilEnd, note_if_terminal, report_and_discard_input, unreadable};
-use super::output::note;
 use crate::api::encoding::format_key_count;
+use crate::cli::client::ApiClient;
+use crate::cli::command_line::CommandLine;
+use crate::cli::error::{CommandError, CommandResult, failed, usage};
+use crate::cli::output::note;
 use crate::daemon::{BadJournal, is_journal, is_snapshot};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};

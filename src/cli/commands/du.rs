@@ -4,14 +4,14 @@
 //! counts one folder at a time. `du` remembers only the largest folders, because under `kubectl
 //! exec` a command shares the sidecar's memory limit.
 
-use super::client::{ApiClient, ClientResponse};
-use super::error::CommandResult;
-use super::output::{note, print, printable, stdout_is_terminal};
 use super::scan::scan;
 use crate::api::encoding::Sink;
 use crate::api::json;
 use crate::api::listing::folder_of;
 use crate::api::room::ROOM_HEADER;
+use crate::cli::client::{ApiClient, ClientResponse};
+use crate::cli::error::CommandResult;
+use crate::cli::output::{note, print, printable, stdout_is_terminal};
 use crate::daemon::cost_of;
 
 const DEFAULT_SEPARATOR: &str = "/";

@@ -4,11 +4,11 @@
 //! response until the key changes or the wait times out. So a client that has lost its connection
 //! only has to repeat the request to learn what it has missed.
 
-use super::client::{ApiClient, ClientResponse, map_target};
-use super::error::{CommandError, CommandResult, failed};
-use super::output::note;
 use super::scan::{ACCEPT_NDJSON, Reader};
 use crate::api::MAX_WAIT_MS;
+use crate::cli::client::{ApiClient, ClientResponse, map_target};
+use crate::cli::error::{CommandError, CommandResult, failed};
+use crate::cli::output::note;
 use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::thread::sleep;

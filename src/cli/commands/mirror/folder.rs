@@ -11,7 +11,7 @@ use super::stamp::Stamp;
 use super::suspects::Suspects;
 use super::tree::{FileMode, STAGED, Tree, UNFINISHED, kind_of, remove_all};
 use super::visible::{Layout, Moment, Visible};
-use crate::cli::follow_prefix::Origin;
+use crate::cli::commands::follow_prefix::Origin;
 use crate::cli::output::note;
 use rustix::fs::FlockOperation;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,9 +5,9 @@ use super::mistakes::Warning;
 use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::pairs::MAX_FORM_KEYS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
+use crate::cli::commands::write::FlagCheck;
 use crate::cli::error::CommandResult;
 use crate::cli::output::note;
-use crate::cli::write::FlagCheck;
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 

@@ -1,12 +1,12 @@
 //! Reads all keys with a prefix, page by page. The sidecar sends each page as NDJSON, one line with
 //! a JSON object for each key. `export` prints NDJSON too.
 
-use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
-use super::error::{CommandResult, failed};
 use crate::api::decoding::decode_path;
 use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::response::NDJSON;
+use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
+use crate::cli::error::{CommandResult, failed};
 
 /// The header that asks a sidecar for NDJSON.
 pub const ACCEPT_NDJSON: (&str, &str) = ("Accept", NDJSON);

@@ -1,15 +1,15 @@
 //! The commands that read once: `get`, `list`, `export`, `health`, `stats` and `peers`.
 
-use super::client::{ApiClient, ClientResponse, map_target, with_parameter};
-use super::error::{Cause, CommandResult, failed, succeed_if};
 use super::follow::{LongPoller, RetryPolicy, wait_for_value};
-use super::output::{note, print, print_pair, print_pairs, stdout_is_terminal};
 use super::scan::scan;
 use crate::api::decoding::decode_path;
 use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::listing::folder_of;
 use crate::api::response::JSON;
+use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
+use crate::cli::error::{Cause, CommandResult, failed, succeed_if};
+use crate::cli::output::{note, print, print_pair, print_pairs, stdout_is_terminal};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 

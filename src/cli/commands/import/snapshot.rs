@@ -3,8 +3,8 @@
 //! The file is a sequence of records. If a key has several records, the last one wins.
 
 use super::writer::{BatchItem, BatchWriter};
+use crate::cli::commands::input::MAX_HELD_BYTES;
 use crate::cli::error::{CommandError, CommandResult, usage};
-use crate::cli::input::MAX_HELD_BYTES;
 use crate::cli::output::note;
 use crate::daemon::{BadJournal, Rejection, read_records};
 use crate::sys::clock;

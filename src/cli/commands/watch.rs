@@ -1,14 +1,14 @@
 //! `watch`: reports a key, or all keys with a prefix, now and after each change.
 
-use super::client::ApiClient;
-use super::command_line::CommandLine;
-use super::error::{CommandResult, failed};
 use super::follow::{LongPoller, RetryPolicy, follow_key};
 use super::follow_prefix::{PrefixFollower, Rewrites, Visitor};
-use super::output::{print, print_pair};
 use super::read::suggest_prefix;
 use super::scan::JsonLine;
 use crate::api::json;
+use crate::cli::client::ApiClient;
+use crate::cli::command_line::CommandLine;
+use crate::cli::error::{CommandResult, failed};
+use crate::cli::output::{print, print_pair};
 use crate::sys::threads::supervise;
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::HashMap;

@@ -3,9 +3,9 @@
 //! Under `kubectl exec` a command shares the sidecar's memory limit. So a command never buffers
 //! more input than the sidecar could accept.
 
-use super::client::ApiClient;
-use super::error::{CommandError, CommandResult, failed, usage};
-use super::output::note;
+use crate::cli::client::ApiClient;
+use crate::cli::error::{CommandError, CommandResult, failed, usage};
+use crate::cli::output::note;
 use crate::sys::threads::supervise;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read};

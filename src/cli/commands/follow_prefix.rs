@@ -10,12 +10,12 @@
 //! being kept once the sidecar has a written value for the key, or a tombstone. Nothing is kept if
 //! all keys have come from this very sidecar, which has not restarted since.
 
-use super::client::{ClientResponse, map_target, with_parameter};
-use super::error::{CommandResult, failed};
 use super::follow::LongPoller;
-use super::output::note;
 use super::scan::{JsonLine, scan, visit_lines};
 use crate::api::problems::{PENDING_MARK, ProblemKind};
+use crate::cli::client::{ClientResponse, map_target, with_parameter};
+use crate::cli::error::{CommandResult, failed};
+use crate::cli::output::note;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

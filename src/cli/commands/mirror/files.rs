@@ -6,10 +6,10 @@
 
 use super::folder::MirrorFolder;
 use super::tree::{fault, parents};
+use crate::cli::commands::follow_prefix::Visitor;
+use crate::cli::commands::scan::JsonLine;
 use crate::cli::error::{CommandError, CommandResult, failed};
-use crate::cli::follow_prefix::Visitor;
 use crate::cli::output::note;
-use crate::cli::scan::JsonLine;
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;

@@ -189,7 +189,7 @@ fn run_command(
     staged: Option<&Path>,
     watchdog: Watchdog<'_>,
 ) -> CommandResult<HookResult> {
-    use crate::cli::exec::{cannot_run, shell};
+    use crate::cli::commands::exec::{cannot_run, shell};
     use rustix::process::{Pid, Signal, kill_process_group};
     use std::os::unix::process::CommandExt;
 

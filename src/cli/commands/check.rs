@@ -1,13 +1,13 @@
 //! The `check` command: prints the problems of one sidecar, or of every pod behind a Service.
 
-use super::client::{self, ApiClient, ClientResponse};
-use super::command_line::CommandLine;
-use super::error::{Cause, CommandError, CommandResult, failed, usage};
-use super::output::{note, print};
 use crate::api::encoding::Sink;
 use crate::api::json;
 use crate::api::problems::{PENDING_MARK, POLICY_ADVICE, ProblemKind};
 use crate::api::room::ROOM_HEADER;
+use crate::cli::client::{self, ApiClient, ClientResponse};
+use crate::cli::command_line::CommandLine;
+use crate::cli::error::{Cause, CommandError, CommandResult, failed, usage};
+use crate::cli::output::{note, print};
 use crate::config::{Config, Host};
 use crate::daemon::{dns_lag_ms, look_up_once};
 use std::io;

@@ -1,0 +1,69 @@
+//! The commands that talk to a running sidecar.
+
+// What several commands share.
+mod input;
+mod scan;
+mod follow;
+mod follow_prefix;
+#[cfg(feature = "processes")]
+mod exec;
+
+// The commands.
+mod read;
+mod write;
+mod du;
+mod watch;
+mod mirror;
+mod import;
+mod check;
+
+use super::client::ApiClient;
+use super::command_line::CommandLine;
+use super::error::{CommandResult, usage};
+
+pub fn run(line: &CommandLine, arguments: &[&str]) -> CommandResult {
+    // Created on demand, so that wrong arguments are reported before a wrong address or token.
+    let client = || ApiClient::new(line);
+    let prefix_argument = arguments.first().copied().unwrap_or_default();
+
+    match (line.command(), arguments, line.option("prefix")) {
+        ("health", [], _) if line.has("ready") => read::show(&client()?, "/readyz"),
+        ("health", [], _) => read::show(&client()?, "/healthz"),
+        ("stats", [], _) => read::show(&client()?, "/stats"),
+        ("peers", [], _) => read::show(&client()?, "/peers"),
+        ("check", [], _) => check::run(line),
+
+        ("get", [], Some(prefix)) => read::list_values(&client()?, prefix),
+        ("get", keys @ [_, ..], None) => read::get(&client()?, keys),
+
+        ("put", [key] | [key, "-"], _) => write::put_from_stdin(&client()?, key),
+        ("put", [key, value], _) => write::put(&client()?, key, value.as_bytes()),
+
+        ("del", [], Some(prefix)) => write::delete_prefix(&client()?, prefix),
+        ("del", [], None) if line.has("all") => write::delete_prefix(&client()?, ""),
+        ("del", keys @ [_, ..], None) if !line.has("all") => write::delete(&client()?, keys),
+
+        ("ls" | "list", [] | [_], _) if line.has("values") || line.has("json") => {
+            read::list_values(&client()?, prefix_argument)
+        }
+        ("ls" | "list", [] | [_], _) => read::list_keys(&client()?, prefix_argument),
+        ("du", [] | [_], _) => du::run(&client()?, prefix_argument),
+
+        ("watch", [], Some(prefix)) => watch::watch_prefix(&client()?, prefix),
+        ("watch", [key], None) => watch::watch_key(&client()?, key),
+
+        ("mirror", [prefix, folder], _) => mirror::run(&client()?, prefix, folder.as_ref()),
+
+        ("export", [] | [_], _) => read::export(&client()?, prefix_argument),
+        ("import", [] | ["-"], _) => import::run(&client()?, None),
+        ("import", [path], _) => import::run(&client()?, Some(path)),
+
+        ("get" | "del" | "watch", [_, ..], Some(_)) => {
+            let command = line.command();
+            Err(usage(format!("{command} takes either keys or --prefix PREFIX, not both")))
+        }
+        (command, ..) => Err(usage(format!(
+            "wrong number of arguments for {command}; see `gossip-sidecar help {command}`"
+        ))),
+    }
+}
