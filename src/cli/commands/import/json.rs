@@ -3,9 +3,8 @@
 //!
 //! A document is a JSON value at the top level of the input. A record is a key with its value.
 
-use super::mistakes::{Ambiguity, Mistake, invalid_line};
-use super::shapes::{self, Extracted, InputFormat, Record};
-use super::splitter::{JsonPiece, LineCounter, NextPiece, Splitter};
+use super::shapes::{self, Extracted, InputFormat, OBJECT_ADVICE, RECORD, Record};
+use super::splitter::{JsonPiece, LineCounter, NextPiece, Splitter, invalid_line};
 use super::writer::{BATCH_BYTES, BatchItem, BatchWriter};
 use crate::api::MAX_TTL_MS;
 use crate::cli::client::ApiClient;
@@ -54,7 +53,10 @@ fn import_piece(
         if shapes::is_plain_object(document, format) {
             let has_others = splitter.read_ahead_for_other_documents(piece)?;
             if has_others {
-                let mistake = Mistake::Ambiguous(Ambiguity::OneOfSeveralObjects);
+                let mistake = format!(
+                    "is one of several objects, and not {RECORD}: rename its members with jq; \
+                     {OBJECT_ADVICE}"
+                );
                 return Err(invalid_line(line_counter.line_of(document), &mistake));
             }
         }
@@ -64,7 +66,7 @@ fn import_piece(
             match extracted {
                 Extracted::Record(record) => import_record(record, line_number, writer),
                 Extracted::Warning(warning) => {
-                    writer.warn_once(line_number, warning);
+                    writer.warn_once(line_number, &warning);
                     Ok(())
                 }
                 Extracted::Mistake(mistake) => Err(invalid_line(line_number, &mistake)),

@@ -6,7 +6,6 @@ mod snapshot;
 mod json;
 mod splitter;
 mod shapes;
-mod mistakes;
 
 // Writing the keys, and telling the user.
 mod writer;

@@ -5,9 +5,26 @@
 //! - a Kubernetes ConfigMap;
 //! - with `--from etcd`, the output of `etcdctl get -w json`.
 
-use super::mistakes::{Ambiguity, Mistake, Warning};
 use crate::api::json_input::Json;
 use crate::cli::error::CommandResult;
+use std::borrow::Cow;
+
+/// How messages show the shape of a record.
+pub const RECORD: &str = r#"{"key":"…","value":"…"}"#;
+
+/// Ends the message for an object that is probably not meant as keys and their values.
+pub const OBJECT_ADVICE: &str = "to write each member as a key, use --from object";
+
+const NOT_CONSUL_RECORD: &str = concat!(
+    r#"is not {"key":"…","flags":0,"value":"…"}, as consul kv export prints it; "#,
+    "only in an array may flags be left out",
+);
+
+/// Why the import ends: the rest of a sentence that begins with "line N of the input".
+type Mistake = Cow<'static, str>;
+
+/// Why the import, which goes on, may not do what the user meant.
+type Warning = Cow<'static, str>;
 
 /// What has produced the input, as `--from` says.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +85,7 @@ pub fn read_document(
         // Consul reads only arrays. A record outside one may be a line of `export`, whose value can
         // happen to be valid base64.
         InputFormat::Consul if !document.has_member("flags") => {
-            visit(document, Extracted::Mistake(Mistake::NotConsulRecord))
+            visit(document, Extracted::Mistake(NOT_CONSUL_RECORD.into()))
         }
         _ if is_plain_object(document, format) => read_plain_object(document, visit),
         _ if document.has_member("key") => read_record(document, format, visit),
@@ -111,7 +128,8 @@ fn read_record(json: Json<'_>, format: InputFormat, visit: VisitExtracted<'_>) -
 fn read_etcd_response(document: Json<'_>, visit: VisitExtracted<'_>) -> CommandResult {
     let [records, more] = document.members(["kvs", "more"]);
     if more.is_some_and(|more| more.text() == "true") {
-        visit(document, Extracted::Warning(Warning::EtcdHasMore))?;
+        let warning = "etcd has more keys: get them without --limit";
+        visit(document, Extracted::Warning(warning.into()))?;
     }
 
     match records {
@@ -135,7 +153,7 @@ fn read_config_map(document: Json<'_>, visit: VisitExtracted<'_>) -> CommandResu
 fn read_plain_object(object: Json<'_>, visit: VisitExtracted<'_>) -> CommandResult {
     match check_plain_object(object) {
         Ok(()) => read_members(object, ValueEncoding::Json, visit),
-        Err(ambiguity) => visit(object, Extracted::Mistake(Mistake::Ambiguous(ambiguity))),
+        Err(why) => visit(object, Extracted::Mistake(format!("{why}; {OBJECT_ADVICE}").into())),
     }
 }
 
@@ -146,13 +164,17 @@ fn read_members(
     visit: VisitExtracted<'_>,
 ) -> CommandResult {
     if !object.is_object() {
-        return visit(object, Extracted::Mistake(Mistake::NotAnObject));
+        let mistake = r#"is not an object such as {"KEY":"VALUE"}"#;
+        return visit(object, Extracted::Mistake(mistake.into()));
     }
 
     object.for_each(|name, value| match member_as_record(name, value, encoding) {
         Ok(record) => {
             if has_flagd_definition(&record.value) {
-                visit(value, Extracted::Warning(Warning::LooksLikeFlagd))?;
+                let warning = "the input has flag definitions for flagd, which the sidecar stores \
+                    as text and does not evaluate; see \"A percentage roll-out\" in \
+                    docs/RECIPES.md, or import plain values";
+                visit(value, Extracted::Warning(warning.into()))?;
             }
             visit(value, Extracted::Record(record))
         }
@@ -173,45 +195,52 @@ fn member_as_record(
     value: Json<'_>,
     encoding: ValueEncoding,
 ) -> Result<Record, Mistake> {
-    let key = name.and_then(Json::string).ok_or(Mistake::LoneSurrogateInKey)?;
+    let key = name.and_then(Json::string).ok_or("has a key with half of a surrogate pair")?;
 
     match encoding {
         ValueEncoding::Json => match value.to_value() {
             Ok(value) => Ok(Record::new(key, value)),
-            Err(why) => Err(Mistake::UnstorableMember { key, why }),
+            Err(why) => Err(format!("has a value for {key:?} that {why}").into()),
         },
         ValueEncoding::Base64 => match value.base64() {
             Some(value) => Ok(Record::new(key, value)),
-            None => Err(Mistake::MemberNotBase64 { key }),
+            None => Err(format!("has a value for {key:?} that is not base64").into()),
         },
     }
 }
 
 /// Fails if the object looks like something other than keys and their values.
-fn check_plain_object(object: Json<'_>) -> Result<(), Ambiguity> {
+fn check_plain_object(object: Json<'_>) -> Result<(), String> {
     let [api_version, kind, metadata, header] =
         object.members(["apiVersion", "kind", "metadata", "header"]);
     if api_version.is_some() && (kind.is_some() || metadata.is_some()) {
-        let kind = kind.map_or("none", Json::text).to_owned();
-        return Err(Ambiguity::KubernetesObject { kind });
+        let kind = kind.map_or("none", Json::text);
+        return Err(format!(
+            "is a Kubernetes object whose kind is {kind}: give one ConfigMap, from \
+             kubectl get configmap NAME -o json"
+        ));
     }
     if header.is_some_and(|header| header.has_member("cluster_id")) {
-        return Err(Ambiguity::EtcdOutput);
+        return Err("looks like the output of etcdctl: use --from etcd".into());
     }
 
     object.for_each(|name, value| check_member(name.map_or("", Json::text), value))
 }
 
-fn check_member(quoted_name: &str, value: Json<'_>) -> Result<(), Ambiguity> {
+fn check_member(quoted_name: &str, value: Json<'_>) -> Result<(), String> {
     let name = quoted_name.trim_matches('"');
     if name.eq_ignore_ascii_case("key") || name.eq_ignore_ascii_case("value") {
-        return Err(Ambiguity::MisspelledRecord { member: quoted_name.to_owned() });
+        return Err(format!(
+            "has the member {quoted_name}, but is not {RECORD}: rename its members with jq"
+        ));
     }
     if value.has_member("value") && value.has_member("version") {
-        return Err(Ambiguity::ValuesWithMetadata);
+        return Err("has values with their metadata: create the input with export instead".into());
     }
     if value.first_element().is_some_and(|element| element.has_member("key")) {
-        return Err(Ambiguity::NestedRecords { member: quoted_name.to_owned() });
+        return Err(format!(
+            "has records in {quoted_name}: take them out with jq '.[{quoted_name}]'"
+        ));
     }
     Ok(())
 }
@@ -235,12 +264,13 @@ fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
     let known =
         ["key", "value", "ttl", "ttlMs", "default", "version", "modifiedMs", "pod", "origin"];
     let ([key, value, ttl, ttl_ms, default, ..], unknown_name) = json.members_and_other(known);
-    let key = key.ok_or(Mistake::MissingMember("key"))?;
-    let value = value.ok_or(Mistake::MissingMember("value"))?;
+    let lacks = |name| format!("is not {RECORD}, as export prints it: it has no {name}");
+    let key = key.ok_or_else(|| lacks("key"))?;
+    let value = value.ok_or_else(|| lacks("value"))?;
 
     let record = Record {
-        key: key.string().ok_or(Mistake::UnquotedKey)?,
-        value: value.to_value().map_err(Mistake::UnstorableValue)?,
+        key: key.string().ok_or("has a key that is not a string: put it in quotes")?,
+        value: value.to_value().map_err(|why| format!("has a value that {why}"))?,
         ttl: ttl_text(ttl, ttl_ms)?,
         is_default: default.is_some_and(|default| unquoted(default) == "true"),
     };
@@ -257,7 +287,7 @@ fn ttl_text(ttl: Option<Json<'_>>, ttl_ms: Option<Json<'_>>) -> Result<Option<St
     let text = unquoted(ttl);
     // `30` could mean seconds or milliseconds. Other invalid values are reported later.
     if is_positive_number(&text) {
-        return Err(Mistake::TtlWithoutUnit(text));
+        return Err(format!(r#"has a ttl without a unit: write "{text}s" or "{text}ms""#).into());
     }
     Ok(Some(text))
 }
@@ -272,28 +302,33 @@ fn is_positive_number(text: &str) -> bool {
 }
 
 fn warning_for_unknown_member(record: Json<'_>, name: Json<'_>) -> Warning {
-    if record.has_member("create_revision") {
-        Warning::LooksLikeEtcd
+    let warning = if record.has_member("create_revision") {
+        "the input looks like the output of etcdctl, so its values are stored as base64 text; \
+         to decode them, use --from etcd"
     } else if record.has_member("flags") {
-        Warning::LooksLikeConsul
+        "the input looks like consul kv export, so its values are stored as base64 text; \
+         to decode them, use --from consul"
     } else {
-        Warning::UnknownMember(name.text().to_owned())
-    }
+        let name = name.text();
+        return format!("ignoring the member {name}; only key, value and ttl are imported").into();
+    };
+    warning.into()
 }
 
 fn parse_consul_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
     let known = ["key", "flags", "value", "namespace", "partition"];
     let ([key, flags, value, ..], unknown_name) = json.members_and_other(known);
-    let key = key.ok_or(Mistake::NotConsulRecord)?;
+    let key = key.ok_or(NOT_CONSUL_RECORD)?;
 
     // A member such as `ttl` or `Value` shows that the record was not written for Consul.
     if flags.is_none() && unknown_name.is_some() {
-        return Err(Mistake::NotConsulRecord);
+        return Err(NOT_CONSUL_RECORD.into());
     }
 
-    let key = key.string().ok_or(Mistake::ConsulKeyNotText)?;
+    let key = key.string().ok_or("has a key that is not a string")?;
     let record = Record::new(key, base64_value(value)?);
-    let warning = flags.is_some_and(|flags| flags.text() != "0").then_some(Warning::ConsulFlags);
+    let has_flags = flags.is_some_and(|flags| flags.text() != "0");
+    let warning = has_flags.then_some("ignoring Consul's flags".into());
     Ok(ParsedRecord { record, warning })
 }
 
@@ -301,20 +336,23 @@ fn parse_etcd_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
     let [Some(key), Some(_), value, lease] =
         json.members(["key", "create_revision", "value", "lease"])
     else {
-        return Err(Mistake::NotEtcdRecord);
+        return Err(
+            "is not what etcdctl get -w json prints: it lacks key or create_revision".into()
+        );
     };
 
-    let key_bytes = key.base64().ok_or(Mistake::EtcdKeyNotText)?;
-    let key = String::from_utf8(key_bytes).map_err(|_| Mistake::EtcdKeyNotText)?;
+    let key = key.base64().and_then(|bytes| String::from_utf8(bytes).ok());
+    let key =
+        key.ok_or("has a key that is not UTF-8 in base64: get only the keys that are text")?;
     let record = Record::new(key, base64_value(value)?);
-    let warning = lease.is_some().then_some(Warning::EtcdLease);
+    let warning = lease.map(|_| "ignoring a lease: the key expires only with --ttl".into());
     Ok(ParsedRecord { record, warning })
 }
 
 /// Consul and etcd write a value as base64, and may leave out one that is empty.
 fn base64_value(value: Option<Json<'_>>) -> Result<Vec<u8>, Mistake> {
     match non_null(value) {
-        Some(value) => value.base64().ok_or(Mistake::ValueNotBase64),
+        Some(value) => value.base64().ok_or("has a value that is not base64".into()),
         None => Ok(Vec::new()),
     }
 }

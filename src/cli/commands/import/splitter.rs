@@ -4,11 +4,10 @@
 //! line ends in the middle of a JSON value, as in an indented file, that line and the whole rest of
 //! the input form one piece.
 
-use super::mistakes::invalid_line;
 use crate::api::json_input::{Json, SyntaxError};
 use crate::cli::client::ApiClient;
 use crate::cli::commands::input::{MAX_HELD_BYTES, MAX_HELD_MIB, SHORT_INPUT_BYTES, unreadable};
-use crate::cli::error::{CommandError, CommandResult};
+use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::config::MAX_KEY_BYTES;
 use crate::sys::text::TextLines;
 
@@ -181,9 +180,14 @@ fn may_be_acceptable_record(line: &[u8], max_value_bytes: usize) -> bool {
     min_decoded_bytes <= max_base64_bytes + max_other_bytes
 }
 
+/// The error for a line. `what_is_wrong` completes the sentence, as in "is not JSON".
+pub fn invalid_line(line_number: usize, what_is_wrong: &str) -> CommandError {
+    usage(format!("line {line_number} of the input {what_is_wrong}"))
+}
+
 fn into_text(line: Vec<u8>, line_number: usize) -> CommandResult<String> {
     String::from_utf8(line)
-        .map_err(|_| invalid_line(line_number, &"is not UTF-8: convert it with iconv"))
+        .map_err(|_| invalid_line(line_number, "is not UTF-8: convert it with iconv"))
 }
 
 /// One or more whole lines that should hold whole JSON values, the documents.

@@ -1,7 +1,6 @@
 //! Writes the keys of an import to the sidecar in batches, counts how many were written, skipped or
 //! rejected, and prints progress and warnings on stderr.
 
-use super::mistakes::Warning;
 use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::pairs::MAX_FORM_KEYS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
@@ -59,7 +58,7 @@ pub struct BatchWriter<'a> {
     max_ttl: Option<Duration>,
     tally: Tally,
     notes_printed: usize,
-    warnings_given: Vec<Warning>,
+    warnings_given: Vec<String>,
     client: &'a ApiClient<'a>,
     flag_check: FlagCheck,
     /// The items not yet sent, sorted by key. No key occurs twice.
@@ -169,10 +168,11 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Prints a warning only for the first line that causes it.
-    pub fn warn_once(&mut self, line_number: usize, warning: Warning) {
-        if self.notes_printed < MAX_NOTES && !self.warnings_given.contains(&warning) {
-            self.note(line_number, &warning.to_string());
-            self.warnings_given.push(warning);
+    pub fn warn_once(&mut self, line_number: usize, warning: &str) {
+        let is_new = self.warnings_given.iter().all(|given| given != warning);
+        if self.notes_printed < MAX_NOTES && is_new {
+            self.note(line_number, warning);
+            self.warnings_given.push(warning.to_owned());
         }
     }
 
