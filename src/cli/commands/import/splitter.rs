@@ -43,13 +43,6 @@ enum LineEnd {
     },
 }
 
-/// The result of reading more of a line.
-#[derive(PartialEq, Eq)]
-enum MoreInput {
-    Appended,
-    NothingLeft,
-}
-
 impl<'a> Splitter<'a> {
     pub fn new(lines: TextLines<'a>, client: &'a ApiClient<'a>) -> Self {
         Self { lines, client, line_number: 0, calls: 0 }
@@ -103,22 +96,22 @@ impl<'a> Splitter<'a> {
         self.lines.next_line(SHORT_INPUT_BYTES).map_err(unreadable)
     }
 
-    fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<MoreInput> {
-        let had_more = self.lines.extend_line(line, SHORT_INPUT_BYTES).map_err(unreadable)?;
-        Ok(if had_more { MoreInput::Appended } else { MoreInput::NothingLeft })
+    /// Reads more of a line, and returns whether there was any more.
+    fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<bool> {
+        self.lines.extend_line(line, SHORT_INPUT_BYTES).map_err(unreadable)
     }
 
     /// Reads the rest of a line. If the line outgrows any record that the sidecar would accept,
     /// it is either one record that is too long, or an array or object with many keys.
     fn finish_line(&mut self, line: &mut Vec<u8>) -> CommandResult<LineEnd> {
         // Most lines are short, and need no request for the sidecar's limit.
-        if self.extend_line(line)? == MoreInput::NothingLeft {
+        if !self.extend_line(line)? {
             return Ok(LineEnd::Reached);
         }
 
         let max_value_bytes = self.client.max_value_bytes()?;
         while may_be_acceptable_record(line, max_value_bytes) {
-            if self.extend_line(line)? == MoreInput::NothingLeft {
+            if !self.extend_line(line)? {
                 return Ok(LineEnd::Reached);
             }
         }
@@ -140,7 +133,7 @@ impl<'a> Splitter<'a> {
             line.len() <= MAX_HELD_BYTES || may_be_acceptable_record(line, max_value_bytes)
         };
         while is_array_or_object && may_be_held(line) {
-            if self.extend_line(line)? == MoreInput::NothingLeft {
+            if !self.extend_line(line)? {
                 return Ok(());
             }
         }
@@ -156,7 +149,7 @@ impl<'a> Splitter<'a> {
                 if piece.text.len() + line.len() > MAX_HELD_BYTES {
                     return Err(piece.too_long());
                 }
-                if self.extend_line(&mut line)? == MoreInput::NothingLeft {
+                if !self.extend_line(&mut line)? {
                     break;
                 }
             }
