@@ -11,17 +11,10 @@ use crate::sys::clock;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Read};
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
-/// What a record says about its key, as of now.
-enum Saved<'a> {
-    Value {
-        value: &'a [u8],
-        ttl: Option<Duration>,
-    },
-    /// The key was deleted, or its value has expired.
-    Gone,
-}
+/// Takes a key, its value unless it was deleted, and when that expires, in Unix milliseconds.
+type VisitRecord<'a> = &'a mut dyn FnMut(&str, Option<&[u8]>, Option<u64>) -> CommandResult;
 
 pub fn import(
     input: &mut dyn Read,
@@ -33,7 +26,7 @@ pub fn import(
     let mut imported = HashSet::new();
     let mut record_number = 0;
 
-    visit_records(input, bad_journal, &mut |key, saved| {
+    visit_records(input, bad_journal, &mut |key, value, expires_ms| {
         record_number += 1;
         let key = &writer.with_prefix(key);
         let hash = hasher.hash_one(key);
@@ -42,8 +35,10 @@ pub fn import(
             writer.withdraw(key);
         }
 
-        match saved {
-            Saved::Value { value, ttl } => {
+        let ttl = expires_ms.map(time_until);
+        let has_expired = ttl.is_some_and(|ttl| ttl.as_millis() == 0);
+        match value {
+            Some(value) if !has_expired => {
                 imported.insert(hash);
                 writer.add(BatchItem {
                     line_number: record_number,
@@ -53,8 +48,8 @@ pub fn import(
                 })
             }
             // `withdraw` drops only an unsent item, but the sidecar may have an earlier value.
-            Saved::Gone if was_imported => writer.delete(key),
-            Saved::Gone => Ok(()),
+            _ if was_imported => writer.delete(key),
+            _ => Ok(()),
         }
     })
 }
@@ -63,7 +58,7 @@ pub fn import(
 fn visit_records(
     input: &mut dyn Read,
     bad_journal: BadJournal,
-    visit: &mut dyn FnMut(&str, Saved<'_>) -> CommandResult,
+    visit: VisitRecord<'_>,
 ) -> CommandResult {
     let mut beginning = Vec::new();
     let read = input.take(MAX_HELD_BYTES as u64).read_to_end(&mut beginning);
@@ -78,8 +73,7 @@ fn visit_records(
     // `read_records` can be stopped only by an I/O error, so the real error is kept here.
     let mut visit_error = None;
     let read = read_records(&mut beginning.chain(input), bad_journal, &mut |entry| {
-        let saved = Saved::as_of_now(entry.value(), entry.value_expires_ms());
-        visit(entry.key(), saved).map_err(|error| {
+        visit(entry.key(), entry.value(), entry.value_expires_ms()).map_err(|error| {
             visit_error = Some(error);
             io::ErrorKind::Other.into()
         })
@@ -94,17 +88,8 @@ fn visit_records(
     Ok(())
 }
 
-impl<'a> Saved<'a> {
-    fn as_of_now(value: Option<&'a [u8]>, expires_ms: Option<u64>) -> Self {
-        let Some(value) = value else { return Self::Gone };
-        let Some(expires_ms) = expires_ms else { return Self::Value { value, ttl: None } };
-
-        let expires_at = UNIX_EPOCH + Duration::from_millis(expires_ms);
-        match expires_at.duration_since(clock::now()) {
-            Ok(ttl) if ttl.as_millis() > 0 => Self::Value { value, ttl: Some(ttl) },
-            _ => Self::Gone,
-        }
-    }
+fn time_until(unix_ms: u64) -> Duration {
+    Duration::from_millis(unix_ms).saturating_sub(clock::since_1970())
 }
 
 fn unusable(why: Rejection) -> CommandError {
