@@ -37,10 +37,8 @@ fn get_one(client: &ApiClient<'_>, key: &str) -> CommandResult {
         print(&response.body)
     } else if !line.has("keys") {
         print_bare_value(response.value_of(key))
-    } else if stdout_is_terminal() {
-        print_pair(key, Some(response.value_of(key)))
     } else {
-        print(&response.body)
+        print_pair(key, Some(response.value_of(key)))
     }
 }
 
