@@ -16,7 +16,6 @@ use std::path::Path;
 
 pub struct Files<'a> {
     pub folder: MirrorFolder,
-    path: &'a Path,
     prefix: &'a str,
     /// The names of present keys that have no file.
     skipped: BTreeSet<String>,
@@ -25,8 +24,8 @@ pub struct Files<'a> {
 }
 
 impl<'a> Files<'a> {
-    pub fn new(folder: MirrorFolder, path: &'a Path, prefix: &'a str) -> Self {
-        Self { folder, path, prefix, skipped: BTreeSet::new(), warned_of: BTreeSet::new() }
+    pub fn new(folder: MirrorFolder, prefix: &'a str) -> Self {
+        Self { folder, prefix, skipped: BTreeSet::new(), warned_of: BTreeSet::new() }
     }
 
     /// The keys for which the folder has files.
@@ -46,7 +45,7 @@ impl<'a> Files<'a> {
             Some(value) => self.stage_value(name, value),
             None => self.stage_absence(name),
         };
-        staged.map_err(|error| unusable(&self.path.join(name), error))
+        staged.map_err(|error| unusable(&self.folder.path.join(name), error))
     }
 
     /// The keys that a folder no longer keeps from being files. The caller has to stage them again.

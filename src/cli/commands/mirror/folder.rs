@@ -35,7 +35,7 @@ const MAX_SINGLE_SYNCS: usize = 32;
 type ContentHash = u64;
 
 pub struct MirrorFolder {
-    path: PathBuf,
+    pub path: PathBuf,
     visible: Visible,
     /// `None` with plain files.
     generations: Option<Generations>,

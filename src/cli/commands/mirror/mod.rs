@@ -65,12 +65,11 @@ pub fn run(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResult {
     loop {
         let folder =
             MirrorFolder::open(path, layout, mode).map_err(|error| unusable(path, error))?;
-        let files = Files::new(folder, path, prefix);
+        let files = Files::new(folder, prefix);
         let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip);
         follower.resume(files.keys(), files.folder.origin());
 
-        let mut mirror =
-            Mirror { poller: &poller, follower, files, hooks: &mut hooks, path, settle };
+        let mut mirror = Mirror { poller: &poller, follower, files, hooks: &mut hooks, settle };
         mirror.start()?;
         if is_once {
             return Ok(());
@@ -105,7 +104,6 @@ struct Mirror<'a, 'b> {
     follower: PrefixFollower<'a>,
     files: Files<'a>,
     hooks: &'a mut Hooks<'b>,
-    path: &'a Path,
     settle: Duration,
 }
 
@@ -186,31 +184,32 @@ impl Mirror<'_, '_> {
     }
 
     fn advance(&mut self, wait: Duration) -> CommandResult<FollowerState> {
-        let Self { follower, files, path, .. } = self;
+        let Self { follower, files, .. } = self;
         let origin_before = follower.origin().clone();
         let standing = follower.advance(wait, files)?;
 
         if *follower.origin() != origin_before {
-            files.folder.set_origin(follower.origin()).map_err(|error| unusable(path, error))?;
+            let folder = &files.folder;
+            folder.set_origin(follower.origin()).map_err(|error| unusable(&folder.path, error))?;
         }
         Ok(standing)
     }
 
     /// Publishes the staged files, unless the check refuses them. They then stay staged.
     fn publish(&mut self) -> CommandResult {
-        let Self { files: Files { folder, .. }, hooks, path, .. } = self;
+        let Self { files: Files { folder, .. }, hooks, .. } = self;
 
         if !folder.has_changes() {
             hooks.end_check();
         } else if hooks.has_check() {
             let verdict = folder.show_staged(|staged| hooks.check(staged));
-            if !verdict.map_err(|error| unusable(path, error))?? {
+            if !verdict.map_err(|error| unusable(&folder.path, error))?? {
                 return Ok(());
             }
         }
 
         let has_changes = folder.has_changes();
-        folder.publish().map_err(|error| unusable(path, error))?;
+        folder.publish().map_err(|error| unusable(&folder.path, error))?;
         if has_changes {
             hooks.request_reload(folder.changed_at());
         }
