@@ -159,33 +159,30 @@ fn explain_timeout(error: io::Error, timeout: Duration) -> io::Error {
     io::Error::new(ErrorKind::WouldBlock, format!("timed out after {} s", timeout.as_secs()))
 }
 
-struct ResponseHead {
-    /// Its body is still empty.
-    response: ClientResponse,
-    head_len: usize,
-    body_len: usize,
-}
-
 fn read_response(stream: &mut impl Read, method: &str) -> io::Result<ClientResponse> {
-    let mut received = Vec::new();
-    let ResponseHead { response, head_len, body_len } = read_head(stream, &mut received)?;
-    if method == "HEAD" {
-        return Ok(response);
-    }
+    let mut response = read_head(stream)?;
+    let body_len = match response.header("Content-Length").and_then(|length| length.parse().ok()) {
+        Some(length) => length,
+        // A 304 has no body.
+        None if response.status == 304 => 0,
+        None => return Err(not_http("it has no Content-Length")),
+    };
+    let body_len: usize = if method == "HEAD" { 0 } else { body_len };
 
-    let mut body = received.split_off(head_len);
+    let body = &mut response.body;
     let missing = body_len.saturating_sub(body.len());
-    stream.take(missing as u64).read_to_end(&mut body)?;
+    stream.take(missing as u64).read_to_end(body)?;
     if body.len() < body_len {
         return Err(ErrorKind::UnexpectedEof.into());
     }
 
     body.truncate(body_len);
-    Ok(ClientResponse { body, ..response })
+    Ok(response)
 }
 
-/// Reads into `received` until that holds the whole head, and perhaps a part of the body.
-fn read_head(stream: &mut impl Read, received: &mut Vec<u8>) -> io::Result<ResponseHead> {
+/// Returns the response with as much of its body as has arrived together with the head.
+fn read_head(stream: &mut impl Read) -> io::Result<ClientResponse> {
+    let mut received = Vec::new();
     let mut buffer = [0; 4096];
     loop {
         match stream.read(&mut buffer) {
@@ -196,8 +193,8 @@ fn read_head(stream: &mut impl Read, received: &mut Vec<u8>) -> io::Result<Respo
             Err(error) => return Err(error),
         }
 
-        if let Some(head) = parse_head(received)? {
-            return Ok(head);
+        if let Some(response) = parse_head(&received)? {
+            return Ok(response);
         }
         if received.len() > MAX_HEAD_BYTES {
             return Err(not_http("its head is too long"));
@@ -206,7 +203,7 @@ fn read_head(stream: &mut impl Read, received: &mut Vec<u8>) -> io::Result<Respo
 }
 
 /// `None` while the head is incomplete.
-fn parse_head(bytes: &[u8]) -> io::Result<Option<ResponseHead>> {
+fn parse_head(bytes: &[u8]) -> io::Result<Option<ClientResponse>> {
     let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
     let mut head = httparse::Response::new(&mut headers);
     let progress = head.parse(bytes).map_err(|error| not_http(&error.to_string()))?;
@@ -215,22 +212,15 @@ fn parse_head(bytes: &[u8]) -> io::Result<Option<ResponseHead>> {
     let status = head.code.ok_or_else(|| not_http("it has no status"))?;
     let head = String::from_utf8_lossy(&bytes[..head_len]).into_owned();
     let header = |name| find_header(&head, name);
-    let body_len = match header("Content-Length").and_then(|length| length.parse().ok()) {
-        Some(length) => length,
-        // A 304 has no body.
-        None if status == 304 => 0,
-        None => return Err(not_http("it has no Content-Length")),
-    };
 
-    let response = ClientResponse {
+    Ok(Some(ClientResponse {
         status,
         etag: header("ETag").map(|etag| etag.trim_matches('"').to_owned()),
         has_more: header("Has-More") == Some("true"),
         is_delta: header("Delta-Base").is_some(),
-        body: Vec::new(),
+        body: bytes[head_len..].to_vec(),
         head,
-    };
-    Ok(Some(ResponseHead { response, head_len, body_len }))
+    }))
 }
 
 fn find_header<'a>(head: &'a str, wanted: &str) -> Option<&'a str> {
