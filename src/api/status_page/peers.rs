@@ -18,8 +18,6 @@ const COLUMN_TITLES: &str = "<tr><th>Address<th>Pod<th>State<th class=number>Las
 /// Stands in a cell whose content is not known.
 const UNKNOWN: &str = "–";
 
-type Peer = Member;
-
 #[derive(PartialEq, Eq)]
 enum State {
     Unknown,
@@ -31,7 +29,7 @@ enum State {
 
 impl State {
     /// Under writes, most exchanges begin with a difference. What counts is whether one is left.
-    fn of(peer: &Peer, uptime_ms: u64) -> Self {
+    fn of(peer: &Member, uptime_ms: u64) -> Self {
         if peer.is_failing() {
             return Self::Failing;
         }
@@ -68,7 +66,7 @@ pub fn write_peers(out: &mut String, members: &Members, names: &PodNames, uptime
     }
 }
 
-fn write_row(out: &mut String, peer: &Peer, names: &PodNames, uptime_ms: u64) {
+fn write_row(out: &mut String, peer: &Member, names: &PodNames, uptime_ms: u64) {
     let pod = peer.node().map(|node| pod_name(node, None, names));
     write!(out, "<tr><td class=name>{}", peer.address);
     write!(out, "<td class=pod>{}", pod.as_deref().unwrap_or(UNKNOWN));
@@ -88,12 +86,12 @@ fn write_row(out: &mut String, peer: &Peer, names: &PodNames, uptime_ms: u64) {
     writeln!(out, "<td class=\"number optional\">{}</tr>", offset.as_deref().unwrap_or(UNKNOWN));
 }
 
-fn last_exchange(peer: &Peer, uptime_ms: u64) -> Option<String> {
+fn last_exchange(peer: &Member, uptime_ms: u64) -> Option<String> {
     let elapsed_ms = uptime_ms.saturating_sub(peer.process.as_ref()?.exchanged_at_ms);
     Some(format!("{} ago", readable_duration(elapsed_ms)))
 }
 
-fn clock_offset(peer: &Peer) -> Option<String> {
+fn clock_offset(peer: &Member) -> Option<String> {
     let offset_ms = peer.process.as_ref()?.clock_offset_ms?;
     let sign = if offset_ms < 0 { "−" } else { "+" };
     Some(format!("{sign}{}", readable_duration(offset_ms.unsigned_abs())))
