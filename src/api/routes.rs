@@ -9,7 +9,7 @@ use crate::api::accept::{
 };
 use crate::api::decoding::decode_path;
 use crate::api::keys::Keys;
-use crate::api::listing::{Listing, parse_separator};
+use crate::api::listing::{Listing, parse_key, parse_separator};
 use crate::api::pairs::PairsFormat;
 use crate::api::position::Position;
 use crate::api::preconditions::Preconditions;
@@ -592,10 +592,10 @@ fn list_keys(head: &Head<'_>, parameters: &mut Parameters<'_>) -> Routed {
 /// `GET /`. The page's links to a raw value stay on this route, since a browser has no token for
 /// any other.
 fn get_page(parameters: &mut Parameters<'_>) -> Routed {
-    let operation = if let Some(key) = parameters.text("text")? {
-        get_raw_value(key, vec![PLAIN_TEXT, OCTET_STREAM])?
-    } else if let Some(key) = parameters.text("download")? {
-        get_raw_value(key, Vec::new())?
+    let operation = if let Some(key) = parse_key(parameters, "text")? {
+        get_raw_value(key, vec![PLAIN_TEXT, OCTET_STREAM])
+    } else if let Some(key) = parse_key(parameters, "download")? {
+        get_raw_value(key, Vec::new())
     } else {
         Operation::StatusPage(View::parse(parameters)?)
     };
@@ -607,12 +607,12 @@ fn get_page(parameters: &mut Parameters<'_>) -> Routed {
     Ok(operation)
 }
 
-fn get_raw_value(key: Cow<'_, str>, labels: Vec<&'static str>) -> Routed {
-    Ok(Operation::Get {
-        keys: Keys::One(checked_key(key, MAX_KEY_BYTES)?),
+fn get_raw_value(key: String, labels: Vec<&'static str>) -> Operation {
+    Operation::Get {
+        keys: Keys::One(key),
         representation: Representation::Value,
         preconditions: Preconditions::default(),
         labels,
         wait_ms: None,
-    })
+    }
 }
