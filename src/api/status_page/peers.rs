@@ -102,6 +102,7 @@ mod tests {
     use super::*;
     use crate::core::exchange::{Completeness, Summary};
     use crate::core::gossip::Failure;
+    use std::net::SocketAddr;
 
     fn address(number: u16) -> SocketAddr {
         SocketAddr::from(([127, 0, 0, 1], number))
