@@ -26,7 +26,7 @@ const LATE_RESEND_EVERY: Duration = Duration::from_secs(1);
 const MAX_UDP_REPLIES: usize = 2 * UDP_ATTEMPTS.len();
 
 /// Enough to read a reply that has arrived, or that directly follows the other family's.
-const MIN_LATE_WAIT: Duration = Duration::from_millis(10);
+const MIN_WAIT: Duration = Duration::from_millis(10);
 
 /// Short, since even a slow server's kernel accepts at once, and many networks drop DNS over TCP.
 const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,11 +49,10 @@ pub enum Family {
 /// may take for a reply.
 pub fn ask(server: SocketAddr, name: &[u8], needed: Family, timeout: Duration) -> [DnsReply; 2] {
     let mut name = name.to_vec();
-    let mut buffer = vec![0; BUFFER_BYTES];
 
     for _ in 0..=MAX_ALIASES {
         let mut inquiry = Inquiry::new(server, &name, needed);
-        inquiry.collect_replies(timeout, &mut buffer);
+        inquiry.collect_replies(timeout);
 
         match inquiry.needed_reply() {
             DnsReply::Alias(target) => name = target.clone(),
@@ -69,6 +68,7 @@ struct Inquiry<'a> {
     questions: [DnsQuestion<'a>; 2],
     replies: [DnsReply; 2],
     needed: Family,
+    buffer: Vec<u8>,
 }
 
 impl<'a> Inquiry<'a> {
@@ -78,7 +78,8 @@ impl<'a> Inquiry<'a> {
         let random_id = RandomState::new().hash_one(()) as u16;
 
         let questions = [A, AAAA].map(|kind| DnsQuestion { id: random_id ^ kind, name, kind });
-        Self { server, questions, replies: [DnsReply::Missing, DnsReply::Missing], needed }
+        let replies = [DnsReply::Missing, DnsReply::Missing];
+        Self { server, questions, replies, needed, buffer: vec![0; BUFFER_BYTES] }
     }
 
     fn needed_reply(&self) -> &DnsReply {
@@ -86,39 +87,35 @@ impl<'a> Inquiry<'a> {
     }
 
     /// An error leaves replies missing, just like silence.
-    fn collect_replies(&mut self, timeout: Duration, buffer: &mut [u8]) {
+    fn collect_replies(&mut self, timeout: Duration) {
         let udp_deadline = Instant::now() + timeout;
-        let socket = self.ask_over_udp(buffer);
+        let socket = self.ask_over_udp();
         let is_unanswered = self.needed_reply().calls_for_retry();
 
         // TCP comes before the long wait, so that a blocked UDP port costs only a second.
-        self.complete_over_tcp(timeout, buffer);
+        self.complete_over_tcp(timeout);
 
         if let (true, Ok(socket)) = (is_unanswered, socket) {
-            let _ = self.keep_asking_over_udp(&socket, udp_deadline, buffer);
+            let _ = self.keep_asking_over_udp(&socket, udp_deadline);
         }
     }
 
     /// Resends the queries until the needed one has a reply, or the deadline has come.
-    fn keep_asking_over_udp(
-        &mut self,
-        socket: &UdpSocket,
-        deadline: Instant,
-        buffer: &mut [u8],
-    ) -> io::Result<()> {
-        self.receive_late_replies(socket, Instant::now(), buffer)?;
+    fn keep_asking_over_udp(&mut self, socket: &UdpSocket, deadline: Instant) -> io::Result<()> {
+        let is_unanswered = |inquiry: &Self| inquiry.needed_reply().calls_for_retry();
+        self.receive_replies(socket, Instant::now(), is_unanswered)?;
 
-        while self.needed_reply().calls_for_retry() && time_left(deadline).is_some() {
+        while is_unanswered(self) && time_left(deadline).is_some() {
             self.send_unanswered(socket, Edns::Offered)?;
 
             let resend_at = deadline.min(Instant::now() + LATE_RESEND_EVERY);
-            self.receive_late_replies(socket, resend_at, buffer)?;
+            self.receive_replies(socket, resend_at, is_unanswered)?;
         }
         Ok(())
     }
 
     /// Returns the socket, on which replies may still arrive.
-    fn ask_over_udp(&mut self, buffer: &mut [u8]) -> io::Result<UdpSocket> {
+    fn ask_over_udp(&mut self) -> io::Result<UdpSocket> {
         // A new socket gets a random port, and a connected one receives from the server only.
         let any_ip: IpAddr = match self.server {
             SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
@@ -127,9 +124,10 @@ impl<'a> Inquiry<'a> {
         let socket = UdpSocket::bind(SocketAddr::new(any_ip, 0))?;
         socket.connect(self.server)?;
 
+        let is_any_missing = |inquiry: &Self| inquiry.replies.contains(&DnsReply::Missing);
         for edns in UDP_ATTEMPTS {
             self.send_unanswered(&socket, edns)?;
-            self.receive_replies(&socket, buffer)?;
+            self.receive_replies(&socket, Instant::now() + UDP_ATTEMPT_TIMEOUT, is_any_missing)?;
             if !self.needed_reply().calls_for_retry() {
                 break;
             }
@@ -150,35 +148,23 @@ impl<'a> Inquiry<'a> {
         Ok(())
     }
 
-    /// Receives until both questions have a reply, or the time for one attempt is over.
-    fn receive_replies(&mut self, socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<()> {
-        let deadline = Instant::now() + UDP_ATTEMPT_TIMEOUT;
-        while self.replies.iter().any(|reply| matches!(reply, DnsReply::Missing)) {
-            let Some(timeout) = time_left(deadline) else { break };
-            socket.set_read_timeout(Some(timeout))?;
-            let length = match socket.recv(buffer) {
-                Ok(length) => length,
-                Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => continue,
-                Err(error) => return Err(error),
-            };
-            self.take_reply(&buffer[..length]);
-        }
-        Ok(())
-    }
-
-    /// Takes the replies that have arrived meanwhile, and awaits the needed one until the deadline.
-    fn receive_late_replies(
+    /// Takes the replies that have arrived. While `should_wait` holds, it waits for more until the
+    /// deadline.
+    fn receive_replies(
         &mut self,
         socket: &UdpSocket,
         deadline: Instant,
-        buffer: &mut [u8],
+        should_wait: fn(&Self) -> bool,
     ) -> io::Result<()> {
         for _ in 0..MAX_UDP_REPLIES {
-            let wait = time_left(deadline).filter(|_| self.needed_reply().calls_for_retry());
-            socket.set_read_timeout(Some(wait.unwrap_or(MIN_LATE_WAIT)))?;
+            if !self.replies.iter().any(DnsReply::calls_for_retry) {
+                break;
+            }
+            let wait = time_left(deadline).filter(|_| should_wait(self));
+            socket.set_read_timeout(Some(wait.unwrap_or(MIN_WAIT)))?;
 
-            match socket.recv(buffer) {
-                Ok(length) => self.take_reply(&buffer[..length]),
+            match socket.recv(&mut self.buffer) {
+                Ok(length) => self.take_reply(length),
                 Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => break,
                 Err(error) => return Err(error),
             }
@@ -187,22 +173,22 @@ impl<'a> Inquiry<'a> {
     }
 
     /// Keeps the first usable reply, so that a late truncated one does not replace that of TCP.
-    fn take_reply(&mut self, message: &[u8]) {
+    fn take_reply(&mut self, length: usize) {
         let pairs = self.questions.iter().zip(&mut self.replies);
         for (question, reply) in pairs.filter(|(_, reply)| reply.calls_for_retry()) {
-            if let Some(received) = question.read_reply(message) {
+            if let Some(received) = question.read_reply(&self.buffer[..length]) {
                 *reply = received;
             }
         }
     }
 
     /// Asks again where UDP has brought a truncated reply, or none for the needed family.
-    fn complete_over_tcp(&mut self, timeout: Duration, buffer: &mut [u8]) {
+    fn complete_over_tcp(&mut self, timeout: Duration) {
         for (index, reply) in self.replies.iter_mut().enumerate() {
             let is_truncated = matches!(reply, DnsReply::Truncated(_));
             let is_lacking = index == self.needed as usize && reply.calls_for_retry();
             if is_truncated || is_lacking {
-                match ask_over_tcp(self.server, &self.questions[index], timeout, buffer) {
+                match ask_over_tcp(self.server, &self.questions[index], timeout, &mut self.buffer) {
                     None | Some(DnsReply::Failed(_) | DnsReply::Unsupported) => {}
                     Some(better) => *reply = better,
                 }
