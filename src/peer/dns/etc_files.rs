@@ -26,7 +26,7 @@ const TIMEOUT_RANGE_SECS: RangeInclusive<u64> = 1..=30;
 const MAX_LINE_BYTES: u64 = 8 * 1024;
 
 /// How resolv.conf says that one name is to be looked up.
-#[derive(Clone, Default, PartialEq)]
+#[derive(Default, PartialEq)]
 pub struct SearchOrder {
     /// The name on its own and within each search domain, in DNS wire format.
     pub full_names: Vec<Vec<u8>>,

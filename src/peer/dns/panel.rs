@@ -25,7 +25,7 @@ pub type RepliesByServer = [Option<Replies>];
 
 /// The nameservers of one version of resolv.conf, and the questions that have been put to them.
 pub struct Panel {
-    order: SearchOrder,
+    pub order: SearchOrder,
     port: u16,
     /// Indexed by the full name, and then by the server. Each has at most one thread.
     questions: Mutex<Vec<Vec<Question>>>,
@@ -106,10 +106,14 @@ impl Panel {
         true
     }
 
+    /// Asks only the server with this index, in the calling thread.
+    pub fn ask_one(&self, name: usize, server: usize, needed: Family) -> Replies {
+        let address = SocketAddr::new(self.order.servers[server], self.port);
+        nameservers::ask(address, &self.order.full_names[name], needed, self.order.timeout)
+    }
+
     fn run(&self, name: usize, server: usize, needed: Family) {
-        let SearchOrder { full_names, servers, timeout } = &self.order;
-        let address = SocketAddr::new(servers[server], self.port);
-        let replies = nameservers::ask(address, &full_names[name], needed, *timeout);
+        let replies = self.ask_one(name, server, needed);
 
         let is_answered = has_addresses(&replies) || replies[needed as usize] != DnsReply::Missing;
         lock(&self.questions)[name][server] =

@@ -16,7 +16,7 @@
 use crate::core::gossip::Resolution;
 use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
 use crate::peer::dns::message::DnsReply;
-use crate::peer::dns::nameservers::{self, Family};
+use crate::peer::dns::nameservers::Family;
 use crate::peer::dns::panel::{Panel, Replies, RepliesByServer, has_addresses};
 use crate::peer::dns::system::{Platform, SystemResolver};
 use std::net::{IpAddr, SocketAddr};
@@ -51,12 +51,11 @@ pub struct Resolver {
     port: u16,
     platform: Arc<dyn Platform>,
     system: Arc<SystemResolver>,
-    /// What resolv.conf said at the last look-up.
-    order: SearchOrder,
+    /// Follows what resolv.conf said at the last look-up.
     panel: Arc<Panel>,
     answered_by: AnsweredBy,
-    /// The nameservers in `order` that have had addresses for the name.
-    informed_servers: Vec<IpAddr>,
+    /// The indices of the nameservers that have had addresses for the name.
+    informed_servers: Vec<usize>,
     is_first_look_up: bool,
     /// For how many look-ups the question has been a fallback: anything but the first search domain
     /// at the first nameserver. 0 while it is that first choice.
@@ -66,14 +65,13 @@ pub struct Resolver {
 }
 
 /// Where the latest addresses came from, and so where the next look-up begins.
-#[derive(Clone)]
 enum AnsweredBy {
     Nobody,
     System,
+    /// The indices of the full name and of the server in the search order.
     Nameserver {
-        server: IpAddr,
-        /// The name within the search domain that had addresses.
-        full_name: Vec<u8>,
+        name: usize,
+        server: usize,
     },
 }
 
@@ -110,7 +108,6 @@ impl Resolver {
             system: Arc::new(SystemResolver::new(name, port, platform.clone())),
             panel: Panel::new(SearchOrder::default(), platform.dns_port()),
             platform,
-            order: SearchOrder::default(),
             answered_by: AnsweredBy::Nobody,
             informed_servers: Vec::new(),
             is_first_look_up: true,
@@ -184,7 +181,7 @@ impl Resolver {
     /// Forgets the nameserver if resolv.conf has changed: it may go on answering, wrongly.
     fn follow_resolv_conf(&mut self) {
         let order = SearchOrder::read(self.platform.open("/etc/resolv.conf"), &self.name);
-        if order == self.order {
+        if order == self.panel.order {
             return;
         }
 
@@ -192,8 +189,7 @@ impl Resolver {
             self.answered_by = AnsweredBy::Nobody;
         }
         self.informed_servers.clear();
-        self.panel = Panel::new(order.clone(), self.platform.dns_port());
-        self.order = order;
+        self.panel = Panel::new(order, self.platform.dns_port());
     }
 
     fn find_in_hosts_file(&mut self) -> LookUpResult {
@@ -209,16 +205,14 @@ impl Resolver {
 
     /// Repeats the question that worked last time; `None` if a full search is needed.
     fn repeat_question(&mut self, own_ip: Option<IpAddr>) -> Option<Found> {
-        let AnsweredBy::Nameserver { server, full_name } = self.answered_by.clone() else {
+        let AnsweredBy::Nameserver { name, server } = self.answered_by else {
             return None;
         };
         if self.fallback_uses > 0 {
             self.fallback_uses += 1;
         }
 
-        let address = SocketAddr::new(server, self.platform.dns_port());
-        let own_family = self.own_family(own_ip);
-        let replies = nameservers::ask(address, &full_name, own_family, self.order.timeout);
+        let replies = self.panel.ask_one(name, server, self.own_family(own_ip));
         if !has_addresses(&replies) {
             return None;
         }
@@ -261,7 +255,7 @@ impl Resolver {
         let panel = self.panel.clone();
         let mut failure: Option<Failure> = None;
 
-        for (index, full_name) in self.order.full_names.clone().iter().enumerate() {
+        for index in 0..panel.order.full_names.len() {
             let replies = panel.ask(index, own_family, &mut |so_far| {
                 if let Some((_, listing)) = first_with_addresses(so_far) {
                     report(self.combine_families(listing).into_resolution());
@@ -271,7 +265,7 @@ impl Resolver {
             });
 
             if let Some((server_index, listing)) = first_with_addresses(&replies) {
-                self.remember_question(full_name, self.order.servers[server_index]);
+                self.remember_question(index, server_index);
                 return Ok(self.combine_families(listing));
             }
 
@@ -282,8 +276,8 @@ impl Resolver {
             }
 
             // A passing failure of the name that worked is no reason to try the next search domain.
-            let has_worked = match &self.answered_by {
-                AnsweredBy::Nameserver { full_name: answered, .. } => answered == full_name,
+            let has_worked = match self.answered_by {
+                AnsweredBy::Nameserver { name, .. } => name == index,
                 AnsweredBy::Nobody | AnsweredBy::System => false,
             };
             if has_worked && failure.is_some() {
@@ -298,7 +292,7 @@ impl Resolver {
         let mut is_denied = false;
         let mut failure_reason = None;
 
-        for (&server, replies) in self.order.servers.iter().zip(replies) {
+        for (server, replies) in replies.iter().enumerate() {
             match denial(replies, own_family) {
                 Ok(()) if self.should_know_name(server) => return Ok(()),
                 Ok(()) => is_denied = true,
@@ -308,18 +302,17 @@ impl Resolver {
         failure_reason.map_or(Ok(()), |reason| Err(Failure { reason, is_denied }))
     }
 
-    fn should_know_name(&self, server: IpAddr) -> bool {
+    fn should_know_name(&self, server: usize) -> bool {
         if self.informed_servers.is_empty() {
-            return server == self.order.servers[0];
+            return server == 0;
         }
         self.informed_servers.contains(&server)
     }
 
-    fn remember_question(&mut self, full_name: &[u8], server: IpAddr) {
-        let is_first_choice =
-            full_name == self.order.full_names[0] && server == self.order.servers[0];
+    fn remember_question(&mut self, name: usize, server: usize) {
+        let is_first_choice = name == 0 && server == 0;
         self.fallback_uses = if is_first_choice { 0 } else { self.fallback_uses.max(1) };
-        self.answered_by = AnsweredBy::Nameserver { server, full_name: full_name.to_vec() };
+        self.answered_by = AnsweredBy::Nameserver { name, server };
 
         if !self.informed_servers.contains(&server) {
             self.informed_servers.push(server);

@@ -6,7 +6,7 @@ mutation "a DNS reply with another id is believed" src/peer/dns/message.rs \
 mutation "one nameserver's denial outweighs another's failure" src/peer/dns/resolver.rs \
     'Ok(()) if self.should_know_name(server) =>' 'Ok(()) if server == server =>' --test node_tests resolver::a_failure
 mutation "one nameserver's failure outweighs the first one's denial" src/peer/dns/resolver.rs \
-    'return server == self.order.servers[0];' 'return false;' --test node_tests resolver::a_failing_second
+    'return server == 0;' 'return false;' --test node_tests resolver::a_failing_second
 mutation "a dead nameserver is waited for every time" src/peer/dns/panel.rs \
     ' && !seems_dead(questions, name, server)' '' --test node_tests resolver::a_dead_nameserver
 mutation "a lost query is not resent" src/peer/dns/nameservers.rs \
