@@ -14,8 +14,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// How long a server may take before the next one is asked too.
-const HEAD_START: Duration = Duration::from_millis(300);
+/// How long a server, or the system's resolver, may take before the next server is asked too.
+pub const HEAD_START: Duration = Duration::from_millis(300);
 
 /// A server's replies for the two IP families.
 pub type Replies = [DnsReply; 2];

@@ -17,15 +17,12 @@ use crate::core::gossip::Resolution;
 use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
 use crate::peer::dns::message::DnsReply;
 use crate::peer::dns::nameservers::Family;
-use crate::peer::dns::panel::{Panel, Replies, RepliesByServer, has_addresses};
+use crate::peer::dns::panel::{HEAD_START, Panel, Replies, RepliesByServer, has_addresses};
 use crate::peer::dns::system::{Platform, SystemResolver};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-
-/// How long the system's resolver gets before the nameservers are asked.
-const SYSTEM_HEAD_START: Duration = Duration::from_millis(300);
 
 /// How long the system's resolver gets for a name that only it knows.
 const SYSTEM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -236,7 +233,7 @@ impl Resolver {
             return self.system.resolve(SYSTEM_TIMEOUT);
         }
 
-        let addresses = self.system.resolve(SYSTEM_HEAD_START);
+        let addresses = self.system.resolve(HEAD_START);
         if !addresses.is_empty() && matches!(self.answered_by, AnsweredBy::Nobody) {
             let is_truncated = addresses.len() >= MIN_TRUNCATED_ADDRESSES;
             report(Found { addresses: addresses.clone(), is_truncated }.into_resolution());
