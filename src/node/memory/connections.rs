@@ -27,11 +27,9 @@ const RESERVED_DESCRIPTORS: usize = 160;
 /// The last sixteenth of the limit counts as near it: see [`Connections::is_near_limit`].
 const NEAR_LIMIT_DIVISOR: usize = 16;
 
-/// The queue is stuck if its first connection has waited for this long.
+/// The queue is stuck if its first connection has waited for this long. It stays so for as long
+/// after an idle connection was closed, which does not count as moving.
 const STUCK_AFTER: Duration = Duration::from_secs(2);
-
-/// It stays so for this long after an idle connection was closed, which does not count as moving.
-const STUCK_FOR: Duration = Duration::from_secs(2);
 
 /// While the queue is stuck, a connection that has been silent for this long is closed.
 const LONG_SILENCE: Duration = Duration::from_secs(10);
@@ -153,7 +151,7 @@ impl Connections {
     /// While more connections are open than the limit: after which silence one is closed, if any.
     pub fn tolerated_silence(&self) -> Option<Duration> {
         let crowding = lock(&self.crowding);
-        let was_stuck = crowding.last_idle_closed.is_some_and(|last| last.elapsed() < STUCK_FOR);
+        let was_stuck = crowding.last_idle_closed.is_some_and(|last| last.elapsed() < STUCK_AFTER);
         let backlog_for = crowding.backlog_since.map(|since| since.elapsed());
 
         // After the limit was lowered, there may be a backlog and no room for a queue.
