@@ -14,7 +14,7 @@ use crate::config::{Config, ConfigError, KeyMode};
 use crate::node::metrics::{Counter, Metrics};
 use crate::sys::limiter::Limiter;
 use crate::sys::sync::lock;
-use parse::{InvalidFile, MIN_TOKEN_BYTES, read_secrets};
+use parse::{MIN_TOKEN_BYTES, read_secrets};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -158,19 +158,15 @@ impl SecretFile {
     }
 
     /// Returns whether the secrets have changed.
-    fn try_reload(&self) -> Result<bool, InvalidFile> {
+    fn try_reload(&self) -> Result<bool, String> {
         let contents = read_secrets(self.kind, &self.path)?;
         if contents.secrets == *self.secrets() {
             return Ok(false);
         }
 
         let setting = self.setting();
-        for line in contents.suspicious_lines {
-            log::warn!(
-                "{setting}: line {} {}; the whole line counts as one token",
-                line.number,
-                line.mistake
-            );
+        for warning in contents.warnings {
+            log::warn!("{setting}: {warning}; the whole line counts as one token");
         }
 
         *lock(&self.secrets) = Arc::new(contents.secrets);
@@ -179,7 +175,7 @@ impl SecretFile {
 
     /// The message for the user. It quotes the setting's value only if that is clearly a path:
     /// somebody who fills the variable from a `secretKeyRef` has put the secret itself there.
-    fn describe(&self, reason: &InvalidFile) -> String {
+    fn describe(&self, reason: &str) -> String {
         let setting = self.setting();
         let path = &self.path;
         if is_clearly_a_path(path) {

@@ -6,7 +6,6 @@
 use super::key::Key;
 use crate::api::encoding::base64;
 use crate::sys::text::TextLines;
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
@@ -18,6 +17,9 @@ const MAX_FILE_BYTES: usize = 4096;
 
 /// The most secrets in a file. Every handshake or request is checked against each of them.
 const MAX_SECRETS: usize = 4;
+
+const BINARY_FILE: &str = "it is binary, not text; Kubernetes decodes a Secret's `data:` from \
+                           base64, so use `stringData:`";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum SecretKind {
@@ -52,17 +54,13 @@ impl SecretKind {
 #[derive(Default)]
 pub struct Contents {
     pub secrets: Vec<String>,
-    pub suspicious_lines: Vec<SuspiciousLine>,
-}
-
-/// A line that is a valid token, but probably not the one that the user meant.
-pub struct SuspiciousLine {
-    pub number: usize,
-    pub mistake: &'static str,
+    /// One for each line that is a valid token, but probably not the one that the user meant.
+    pub warnings: Vec<String>,
 }
 
 /// Reads a file with one secret per line. Blank lines and comments are skipped.
-pub fn read_secrets(kind: SecretKind, path: &Path) -> Result<Contents, InvalidFile> {
+pub fn read_secrets(kind: SecretKind, path: &Path) -> Result<Contents, String> {
+    let expected = kind.expected();
     let mut contents = Contents::default();
     for (number, line) in (1..).zip(read_lines(kind, path)?) {
         if line.is_empty() || line.starts_with('#') {
@@ -74,39 +72,44 @@ pub fn read_secrets(kind: SecretKind, path: &Path) -> Result<Contents, InvalidFi
             SecretKind::Token | SecretKind::ReadToken => parse_token(&line),
         };
         let Some(secret) = secret else {
-            let mistake = likely_mistake(kind, &line);
-            return Err(InvalidFile::BadLine { kind, number, length: line.len(), mistake });
+            let length = format!("has {} characters", line.len());
+            let mistake = likely_mistake(kind, &line).unwrap_or(&length);
+            return Err(format!("line {number}: expected {expected}, but it {mistake}"));
         };
         if contents.secrets.len() == MAX_SECRETS || contents.secrets.contains(&secret) {
-            return Err(InvalidFile::SurplusLine { number });
+            return Err(format!(
+                "line {number} is one too many: expected at most {MAX_SECRETS}, without duplicates"
+            ));
         }
 
         if let Some(mistake) = likely_mistake(kind, &secret) {
-            contents.suspicious_lines.push(SuspiciousLine { number, mistake });
+            contents.warnings.push(format!("line {number} {mistake}"));
         }
         contents.secrets.push(secret);
     }
 
     if contents.secrets.is_empty() {
-        return Err(InvalidFile::NoSecret { kind });
+        return Err(format!("no line in it: expected {expected}"));
     }
     Ok(contents)
 }
 
 /// The trimmed lines of the file. A file with the raw bytes of one key yields that key in base64.
-fn read_lines(kind: SecretKind, path: &Path) -> Result<Vec<String>, InvalidFile> {
+fn read_lines(kind: SecretKind, path: &Path) -> Result<Vec<String>, String> {
     let mut bytes = Vec::with_capacity(MAX_FILE_BYTES);
-    File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    File::open(path)
+        .and_then(|file| file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes))
+        .map_err(|error| error.to_string())?;
     if bytes.len() > MAX_FILE_BYTES {
-        return Err(InvalidFile::TooLong);
+        return Err(format!("longer than {MAX_FILE_BYTES} bytes"));
     }
 
     if !is_binary(&bytes) {
-        return Ok(decode_lines(&bytes)?);
+        return decode_lines(&bytes).map_err(|error| error.to_string());
     }
     match Key::from_bytes(&bytes) {
         Some(key) if kind == SecretKind::Key => Ok(vec![key.to_base64()]),
-        _ => Err(InvalidFile::Binary),
+        _ => Err(BINARY_FILE.to_owned()),
     }
 }
 
@@ -180,46 +183,4 @@ fn likely_mistake(kind: SecretKind, line: &str) -> Option<&'static str> {
 fn is_key_encoded_twice(line: &str) -> bool {
     let Some(decoded) = base64::decode(line) else { return false };
     parse_key(String::from_utf8_lossy(&decoded).trim()).is_some()
-}
-
-/// Why a key or token file cannot be used.
-pub enum InvalidFile {
-    Unreadable(io::Error),
-    TooLong,
-    Binary,
-    NoSecret { kind: SecretKind },
-    BadLine { kind: SecretKind, number: usize, length: usize, mistake: Option<&'static str> },
-    SurplusLine { number: usize },
-}
-
-impl From<io::Error> for InvalidFile {
-    fn from(error: io::Error) -> Self {
-        Self::Unreadable(error)
-    }
-}
-
-impl fmt::Display for InvalidFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable(error) => write!(f, "{error}"),
-            Self::TooLong => write!(f, "longer than {MAX_FILE_BYTES} bytes"),
-            Self::Binary => write!(
-                f,
-                "it is binary, not text; Kubernetes decodes a Secret's `data:` from base64, \
-                 so use `stringData:`"
-            ),
-            Self::NoSecret { kind } => write!(f, "no line in it: expected {}", kind.expected()),
-            Self::BadLine { kind, number, length, mistake } => {
-                write!(f, "line {number}: expected {}, but it ", kind.expected())?;
-                match mistake {
-                    Some(mistake) => write!(f, "{mistake}"),
-                    None => write!(f, "has {length} characters"),
-                }
-            }
-            Self::SurplusLine { number } => write!(
-                f,
-                "line {number} is one too many: expected at most {MAX_SECRETS}, without duplicates"
-            ),
-        }
-    }
 }
