@@ -3,7 +3,7 @@
 //! A file's name here is a suffix of the snapshot's path: with `SNAPSHOT_FILE=/data/map`, the
 //! name `.lock` stands for `/data/map.lock`, and the empty name for the snapshot itself.
 
-use crate::core::disk::{FileId, Volume, VolumeLock, WrittenFile};
+use crate::core::disk::{FileId, Volume, WrittenFile};
 use crate::sys::clock;
 use crate::sys::threads::spawn;
 use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with, statvfs};
@@ -269,7 +269,7 @@ impl FileLock {
         Ok(Self { locked })
     }
 
-    pub fn state(&self) -> VolumeLock {
-        if self.locked.get().is_some() { VolumeLock::Ours } else { VolumeLock::Theirs }
+    pub fn is_ours(&self) -> bool {
+        self.locked.get().is_some()
     }
 }

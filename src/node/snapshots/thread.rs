@@ -26,21 +26,11 @@ pub struct SnapshotThread<'a> {
     folder: SnapshotFolder,
     /// `None` while the lock file cannot even be opened.
     file_lock: Option<FileLock>,
-    /// What the saver knows of the lock.
-    known_lock: VolumeLock,
     saver: Saver,
     mark: Mark,
     /// Whether the node was degraded when the last save began.
     was_degraded: bool,
     reporter: Reporter<'a>,
-}
-
-/// The volume as the start has found it.
-struct Opened {
-    file_lock: Option<FileLock>,
-    lock: VolumeLock,
-    /// The result of testing that the volume is writable. Only the holder of the lock tests that.
-    tested: io::Result<()>,
 }
 
 impl<'a> SnapshotThread<'a> {
@@ -61,7 +51,18 @@ impl<'a> SnapshotThread<'a> {
 
         // The lock comes before reading: once we hold it, the previous holder has finished writing.
         let mut folder = SnapshotFolder::of(path);
-        let Opened { file_lock, lock, tested } = open_volume(&mut folder);
+        let (file_lock, mut tested) = match FileLock::request(&folder) {
+            Ok(file_lock) => (Some(file_lock), Ok(())),
+            Err(error) => (None, Err(error)),
+        };
+
+        // The holder tests the volume now, so that a broken one is reported while somebody is still
+        // reading the log.
+        let has_lock = file_lock.as_ref().is_some_and(FileLock::is_ours);
+        if has_lock {
+            folder.remove_unfinished(0);
+            tested = folder.test_writing();
+        }
 
         let mut reporter = Reporter::new(node, folder.clone());
         let found = if is_loading { loading.finish(node, &mut folder) } else { None };
@@ -72,12 +73,11 @@ impl<'a> SnapshotThread<'a> {
 
         let interval = save_interval(&node.config);
         let host = &mut Pacer::new(node);
+        let lock = if has_lock { VolumeLock::Ours } else { VolumeLock::Theirs };
         let mut saver = Saver::new(&node.config.cluster, interval, found, lock, host);
         reporter.report_files(&mut saver);
         match tested {
-            Ok(()) if lock == VolumeLock::Ours => {
-                node.state().lifecycle.require_save_before_ready()
-            }
+            Ok(()) if has_lock => node.state().lifecycle.require_save_before_ready(),
             Ok(()) => log::info!(
                 "another pod writes {}; this pod takes over when that pod stops",
                 reporter.path(CURRENT)
@@ -92,17 +92,7 @@ impl<'a> SnapshotThread<'a> {
             node.state().lifecycle.end_loading(loaded, node.uptime_ms());
             node.main_thread.wake();
         }
-        Self {
-            node,
-            requests,
-            folder,
-            file_lock,
-            known_lock: lock,
-            saver,
-            mark,
-            was_degraded: false,
-            reporter,
-        }
+        Self { node, requests, folder, file_lock, saver, mark, was_degraded: false, reporter }
     }
 
     /// Returns after the save at the exit, so that the process does not end in the middle of another.
@@ -157,7 +147,7 @@ impl<'a> SnapshotThread<'a> {
     }
 
     fn has_new_lock(&self) -> bool {
-        self.file_lock.as_ref().is_some_and(|file_lock| file_lock.state() != self.known_lock)
+        !self.saver.has_lock() && self.file_lock.as_ref().is_some_and(FileLock::is_ours)
     }
 
     /// Saves, and keeps the mark on files that do not hold the map.
@@ -224,32 +214,10 @@ impl<'a> SnapshotThread<'a> {
         }
 
         log::info!("this pod writes {} from now on", self.reporter.path(CURRENT));
-        self.known_lock = VolumeLock::Ours;
         self.saver.take_over(host);
         self.folder.remove_unfinished(0);
         Ok(())
     }
-}
-
-/// Asks for the lock. Its holder tidies the volume and tests that it is writable, so that a broken
-/// volume is reported while somebody is still reading the log.
-fn open_volume(folder: &mut SnapshotFolder) -> Opened {
-    let file_lock = match FileLock::request(folder) {
-        Ok(file_lock) => file_lock,
-        Err(error) => {
-            return Opened { file_lock: None, lock: VolumeLock::Theirs, tested: Err(error) };
-        }
-    };
-
-    let lock = file_lock.state();
-    let tested = match lock {
-        VolumeLock::Ours => {
-            folder.remove_unfinished(0);
-            folder.test_writing()
-        }
-        VolumeLock::Theirs => Ok(()),
-    };
-    Opened { file_lock: Some(file_lock), lock, tested }
 }
 
 /// The status of a requested save.

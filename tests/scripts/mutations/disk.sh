@@ -42,7 +42,7 @@ journal "a second pair fills a tight volume" disk/saver/mod.rs 'if room_bytes < 
 journal "no difference is appended" disk/saver/mod.rs 'if lacks_room(&error) &&' 'if false &&'
 journal "the difference lacks changed values" store/map.rs 'entry.filter(|entry| entry.version <= record.version)' 'entry'
 journal "adopted files bring a deleted key back" disk/saver/own_files.rs '|| has_deleted_key' ''
-journal "stale current files stay" disk/saver/mod.rs '(self.lock == Lock::Held && own != CURRENT)' '(false)'
+journal "stale current files stay" disk/saver/mod.rs '(self.lock == VolumeLock::Ours && own != CURRENT)' '(false)'
 journal "a pod appends to the journal of another" disk/file_pair.rs 'if is_other_journal || (is_in_place &&' 'if false && (is_in_place &&'
 journal "a hanging pod replaces the files of its successor" disk/saver/writer.rs 'remove_unfinished(if name == CURRENT {' 'remove_unfinished(if false {'
 journal "a bypassed holder never takes over again" disk/saver/mod.rs 'if has_aside &&' 'if false &&'

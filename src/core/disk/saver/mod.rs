@@ -44,7 +44,7 @@ const SURVEY_EVERY_MS: u64 = 5_000;
 /// uptimes.
 pub struct Saver {
     cluster: Box<str>,
-    lock: Lock,
+    lock: VolumeLock,
     /// The files that the next changes are appended to.
     own: Option<OwnFiles>,
     /// Set while this pod leaves the saving to other pods. If both `own` and `follower` are `None`,
@@ -59,15 +59,10 @@ pub struct Saver {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum VolumeLock {
     Ours,
-    Theirs,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Lock {
-    Held,
-    /// This pod holds the lock, but another pod has taken over the files all the same.
+    /// This pod holds the lock, but the saver has found that another pod writes the files all the
+    /// same.
     Bypassed,
-    NotHeld,
+    Theirs,
 }
 
 impl Saver {
@@ -86,7 +81,7 @@ impl Saver {
         let read = found.read.clone();
         let mut saver = Self {
             cluster: cluster.into(),
-            lock: Lock::Held,
+            lock,
             own: None,
             follower: None,
             schedule: Schedule::new(interval),
@@ -95,7 +90,6 @@ impl Saver {
         };
 
         if lock == VolumeLock::Theirs {
-            saver.lock = Lock::NotHeld;
             saver.follow(read, host);
             host.with_store(&mut |store, _| store.unsaved.restart_wait());
         } else if let [pair] = read[..] {
@@ -162,7 +156,7 @@ impl Saver {
         }
 
         let now_ms = host.uptime_ms();
-        if self.lock == Lock::Bypassed {
+        if self.lock == VolumeLock::Bypassed {
             // The pod that has bypassed the lock may have died, and no other pod would remove the
             // `.aside` files.
             let is_aside = |name| own_name == Some(name) || self.inventory.is_untidy(name, now_ms);
@@ -184,9 +178,13 @@ impl Saver {
         self.schedule.record_failure(uptime_ms);
     }
 
+    pub fn has_lock(&self) -> bool {
+        self.lock != VolumeLock::Theirs
+    }
+
     /// Call this once the volume's lock has passed to this pod.
     pub fn take_over(&mut self, host: &mut dyn SaverHost) {
-        self.lock = Lock::Held;
+        self.lock = VolumeLock::Ours;
         self.schedule.retry_now(host.uptime_ms());
         self.schedule.look_again_at(host.uptime_ms());
         self.stop_following(host);
@@ -236,7 +234,7 @@ impl Saver {
             }
             // A pod that cannot save becomes a follower, to notice if another pod saves its writes
             // after all.
-            if self.lock != Lock::Held {
+            if self.lock != VolumeLock::Ours {
                 self.follow(Vec::new(), host);
             }
         }
@@ -262,7 +260,7 @@ impl Saver {
             return Ok(current);
         }
 
-        if self.lock == Lock::Held {
+        if self.lock == VolumeLock::Ours {
             self.inventory.clear_current(volume, host)?;
             if let Some(current) = self.inventory.replaceable(CURRENT, volume, host) {
                 return Ok(current);
@@ -270,7 +268,7 @@ impl Saver {
         }
 
         // This comes before the room is measured, since it may merge files and so enlarge the map.
-        let names = if self.lock == Lock::NotHeld { &PLACES[1..] } else { &PLACES };
+        let names = if self.lock == VolumeLock::Theirs { &PLACES[1..] } else { &PLACES };
         let unused = |name: &&'static str| {
             let is_in_use = self.inventory.is_in_use(name, volume, host);
             self.inventory.replaceable(name, volume, host).filter(|_| !is_in_use)
@@ -305,7 +303,7 @@ impl Saver {
         let Self { cluster, own, schedule, inventory, .. } = self;
         let mut writer = FileWriter::new(cluster, own, schedule, inventory, volume, host);
         let error = match writer.write(place, reason) {
-            Err(error) if lacks_room(&error) && self.lock == Lock::Held => error,
+            Err(error) if lacks_room(&error) && self.lock == VolumeLock::Ours => error,
             written => return written,
         };
 
@@ -337,8 +335,8 @@ impl Saver {
         if own.pair().name() != CURRENT {
             // No lock protects these files, so another pod may remove them at any time.
             self.schedule.keep_looking(host.uptime_ms());
-        } else if self.lock == Lock::Bypassed {
-            self.lock = Lock::Held;
+        } else if self.lock == VolumeLock::Bypassed {
+            self.lock = VolumeLock::Ours;
         }
 
         for name in self.untidy_places(host.uptime_ms()) {
@@ -358,7 +356,7 @@ impl Saver {
         let Some(own) = self.own.as_ref().map(|own| own.pair().name()) else { return Vec::new() };
 
         let later = PLACES.into_iter().skip_while(|&name| name != own).skip(1);
-        let current = (self.lock == Lock::Held && own != CURRENT).then_some(CURRENT);
+        let current = (self.lock == VolumeLock::Ours && own != CURRENT).then_some(CURRENT);
         later.chain(current).filter(|name| self.inventory.is_untidy(name, uptime_ms)).collect()
     }
 
@@ -394,15 +392,15 @@ impl Saver {
 
     /// Notes that another pod has written the files that this pod has chosen.
     fn note_other_writer(&mut self) {
-        if self.lock == Lock::Held {
-            self.lock = Lock::Bypassed;
+        if self.lock == VolumeLock::Ours {
+            self.lock = VolumeLock::Bypassed;
         }
     }
 
     /// Makes this pod a follower, which leaves the saving to other pods. `read` are the files that
     /// it has read already, which hold none of its unsaved writes.
     fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
-        let scope = if self.lock == Lock::NotHeld {
+        let scope = if self.lock == VolumeLock::Theirs {
             SaveScope::WatchWritesOf(host.ask(|store, _| store.node()))
         } else {
             // This pod holds the lock, so it checks all changes. Otherwise no pod might check the
