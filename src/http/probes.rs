@@ -33,20 +33,13 @@ const MIN_AGE: Duration = Duration::from_millis(25);
 
 static ACCEPT_ERROR_LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 
-pub struct ProbeListener {
-    /// In non-blocking mode.
-    pub socket: Socket,
-    /// Only `METRICS_BIND` uses TCP.
-    pub transport: Transport,
-}
-
 struct Client {
     connection: HttpConnection,
     accepted_at: Instant,
 }
 
-/// Serves the listeners until the process ends.
-pub fn serve(node: &Node, listeners: &[ProbeListener]) {
+/// Serves the listeners, which must be in non-blocking mode, until the process ends.
+pub fn serve(node: &Node, listeners: &[Socket]) {
     let requests = RequestMemory::new(REQUEST_BUDGET_BYTES);
 
     // Oldest first.
@@ -55,13 +48,14 @@ pub fn serve(node: &Node, listeners: &[ProbeListener]) {
         wait_for_work(listeners, &clients);
         for listener in listeners {
             let Some(socket) = accept(listener, &clients) else { continue };
+            let Ok(transport) = Transport::of(listener) else { continue };
             if clients.len() == MAX_CLIENTS {
                 clients.pop_front();
             }
 
             let connection = HttpConnection::new(
                 socket,
-                listener.transport,
+                transport,
                 SessionId::NONE,
                 &requests,
                 &node.memory.responses,
@@ -74,13 +68,13 @@ pub fn serve(node: &Node, listeners: &[ProbeListener]) {
 }
 
 /// Waits until a client sends something or runs out of time, or a new one can be accepted.
-fn wait_for_work(listeners: &[ProbeListener], clients: &VecDeque<Client>) {
+fn wait_for_work(listeners: &[Socket], clients: &VecDeque<Client>) {
     let mut sockets: Vec<&Socket> =
         clients.iter().map(|client| client.connection.socket()).collect();
 
     let until_room = time_until_room(clients);
     let timeout = if until_room.is_zero() {
-        sockets.extend(listeners.iter().map(|listener| &listener.socket));
+        sockets.extend(listeners);
         clients.front().map(|oldest| MAX_AGE.saturating_sub(oldest.age()))
     } else {
         Some(until_room)
@@ -100,12 +94,12 @@ fn time_until_room(clients: &VecDeque<Client>) -> Duration {
     }
 }
 
-fn accept(listener: &ProbeListener, clients: &VecDeque<Client>) -> Option<Socket> {
+fn accept(listener: &Socket, clients: &VecDeque<Client>) -> Option<Socket> {
     if !time_until_room(clients).is_zero() {
         return None;
     }
 
-    match listener.socket.accept() {
+    match listener.accept() {
         Ok((socket, _)) => return Some(socket),
         Err(error) if error.kind() == ErrorKind::WouldBlock => {}
         Err(error) => {
@@ -123,6 +117,7 @@ impl Client {
 
     /// Responds, or pauses until the head of the request has arrived or the client has left.
     fn answer(&mut self, node: &Node) -> Result<(), Pause> {
+        // Only `METRICS_BIND` uses TCP.
         let serves_metrics = self.connection.transport() == Transport::Tcp;
         self.connection.note_event(false);
 

@@ -2,10 +2,9 @@
 
 use crate::config::{Config, MAX_HTTP_THREADS};
 pub use crate::http::handler::Server;
-use crate::http::probes::{self, ProbeListener};
+use crate::http::probes;
 use crate::http::worker::Worker;
 use crate::sys::health_socket;
-use crate::sys::listeners::Transport;
 use crate::sys::poller::Poller;
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
@@ -54,21 +53,18 @@ fn worker_count(config: &Config) -> usize {
 }
 
 /// A socket for the `health` command beside each client listener, and the metrics listeners.
-fn probe_listeners(
-    clients: &[Socket],
-    metrics: Vec<TcpListener>,
-) -> io::Result<Vec<ProbeListener>> {
+fn probe_listeners(clients: &[Socket], metrics: Vec<TcpListener>) -> io::Result<Vec<Socket>> {
     let mut listeners = Vec::new();
     for client in clients {
         match health_socket::listen_beside(client) {
-            Ok(socket) => listeners.push(ProbeListener { socket, transport: Transport::Unix }),
+            Ok(socket) => listeners.push(socket),
             Err(error) => log::debug!("`health` has to queue with other clients: {error}"),
         }
     }
 
     for listener in metrics {
         listener.set_nonblocking(true)?;
-        listeners.push(ProbeListener { socket: listener.into(), transport: Transport::Tcp });
+        listeners.push(listener.into());
     }
     Ok(listeners)
 }
