@@ -37,7 +37,6 @@ pub(super) struct OpenSnapshot<'a> {
 }
 
 /// A save between its first record and its progress lines.
-#[derive(Default)]
 struct OpenSave {
     node: u32,
     cursor: UnsavedCursor,
@@ -209,14 +208,13 @@ fn write_records(
 
 impl OpenSave {
     fn begin(host: &mut dyn SaverHost) -> Self {
-        let mut save = Self::default();
-        host.with_store(&mut |store, wall_ms| {
-            save.node = store.node();
-            save.seen = store.seen_including_self();
-            save.node_lines = node_lines(store, wall_ms);
-            save.cursor = store.begin_saving();
-        });
-        save
+        host.ask(|store, wall_ms| Self {
+            node: store.node(),
+            seen: store.seen_including_self(),
+            node_lines: node_lines(store, wall_ms),
+            cursor: store.begin_saving(),
+            batch: Vec::new(),
+        })
     }
 
     /// Adds the `seen` revisions that the files do not hold yet.
@@ -235,9 +233,8 @@ impl OpenSave {
         // Only the first save of a process has its predecessors and its checkpoints.
         let former_ids = if own.has_own_batch { Vec::new() } else { host.former_ids() };
 
-        let mut receipts = Vec::new();
-        host.with_store(&mut |store, wall_ms| {
-            receipts = store.proof.receipts.all().to_vec();
+        host.ask(|store, wall_ms| {
+            let receipts = store.proof.receipts.all().to_vec();
             let mut unsaved = receipts.clone();
             unsaved.retain(|receipt| !own.receipts.contains(receipt));
 
@@ -246,7 +243,7 @@ impl OpenSave {
             if !own.has_own_batch {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }
-        });
-        receipts
+            receipts
+        })
     }
 }

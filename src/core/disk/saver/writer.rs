@@ -321,7 +321,6 @@ enum RewritePace {
 }
 
 /// The state of the store at the beginning of a save.
-#[derive(Default)]
 struct UnsavedChanges {
     has_any: bool,
     /// Whether an append is not enough. The journal has no record for an entry that the store has
@@ -341,23 +340,21 @@ struct UnsavedChanges {
 impl UnsavedChanges {
     /// Measures the store, and clears the store's note of a lost entry.
     fn take(host: &mut dyn SaverHost) -> Self {
-        let mut changes = Self::default();
-        host.with_store(&mut |store, _| {
+        host.ask(|store, _| {
             // The margin is for the entries that arrive during the append.
             let max_bytes = store.size().max_bytes;
             let safe_bytes = restorable_bytes(max_bytes) - max_bytes / 8;
             let dropped_bytes = store.unsaved.dropped_bytes();
 
-            changes = Self {
+            Self {
                 has_any: store.urgency() > Urgency::Never,
                 needs_snapshot: store.unsaved.take_lost_entry(),
                 may_outgrow_quota: dropped_bytes > 0 && store.bytes() + dropped_bytes > safe_bytes,
                 changed_bytes: store.unsaved.bytes(),
                 snapshot_bytes: store.disk_bytes(),
                 store_bytes: store.bytes(),
-            };
-        });
-        changes
+            }
+        })
     }
 
     /// How a running node best brings these files up to date.
