@@ -1,8 +1,6 @@
 //! A real ext4 on a loop device, which can show what a power cut would leave of it.
 
-use super::{LAYOUTS, start_mirror, wait_for_files, write_together};
 use crate::command_line::Scratch;
-use crate::support::{Node, skip};
 use std::fs::{self, File};
 use std::process::Command;
 
@@ -52,33 +50,5 @@ impl Drop for Disk {
     fn drop(&mut self) {
         // The command of a killed mirror may still be running in the folder.
         let _ = Command::new("umount").args(["--lazy", &self.folder.path]).status();
-    }
-}
-
-#[test]
-fn host_a_small_mirror_leaves_the_data_of_other_programs_unwritten() {
-    for layout in LAYOUTS {
-        let Some(disk) = Disk::new() else { return skip("this needs root and mkfs.ext4") };
-        let node = Node::alone(&[]);
-        let _mirror = start_mirror(&node, &disk.folder, layout);
-
-        for batch in 0..8 {
-            // The kernel would write an older file by itself.
-            let content = format!("neighbour {batch}");
-            let neighbour = disk.folder.file(&format!("..mirror-test-{batch}"), &content);
-
-            let files = (0..300).map(|number| (format!("sites/{number}"), vec![batch])).collect();
-            write_together(&node, &files);
-            wait_for_files(&disk.folder, &files);
-
-            let is_written = || {
-                let image = fs::read(&disk.image).unwrap();
-                image.chunks(4096).any(|block| block.starts_with(content.as_bytes()))
-            };
-            assert!(!is_written(), "batch {batch} has synced the file system");
-
-            File::open(neighbour).unwrap().sync_all().unwrap();
-            assert!(is_written(), "the image does not show a sync");
-        }
     }
 }

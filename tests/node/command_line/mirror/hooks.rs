@@ -13,7 +13,7 @@ use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-fn spawn(command: &mut Command) -> Process {
+pub(super) fn spawn(command: &mut Command) -> Process {
     Process::spawn_with_stdout(command, Stdio::null(), |_| {}).expect("the program exists")
 }
 

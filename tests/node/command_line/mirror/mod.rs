@@ -5,6 +5,7 @@ mod watchers;
 mod ownership;
 mod missing_keys;
 mod hooks;
+mod syncs;
 mod disk;
 mod model;
 
