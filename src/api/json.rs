@@ -109,37 +109,6 @@ pub fn object(members: &[(&str, String)]) -> String {
     format!("{{{}}}", members.join(","))
 }
 
-/// A value in a report that is served both as text and as JSON.
-pub enum Field {
-    Text(String),
-    /// A number or a boolean, which both formats spell alike.
-    Literal(String),
-    Unknown,
-}
-
-impl Field {
-    pub fn literal(value: impl ToString) -> Self {
-        Self::Literal(value.to_string())
-    }
-
-    /// `name=value`.
-    pub fn pair((name, field): &(&str, Self)) -> String {
-        match field {
-            Self::Text(value) | Self::Literal(value) => format!("{name}={value}"),
-            Self::Unknown => format!("{name}=unknown"),
-        }
-    }
-
-    pub fn object(fields: Vec<(&str, Self)>) -> String {
-        let to_json = |(name, field)| match field {
-            Self::Text(text) => (name, quoted(&text)),
-            Self::Literal(value) => (name, value),
-            Self::Unknown => (name, "null".to_owned()),
-        };
-        object(&Vec::from_iter(fields.into_iter().map(to_json)))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

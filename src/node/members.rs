@@ -1,23 +1,23 @@
 //! Formats the list of members: in full for `/peers`, and shortened for log and error messages. A
 //! *member* is an address at which this node contacts a peer.
 
-use crate::api::TextFormat;
-use crate::api::json::Field;
+use crate::api::{TextFormat, json};
 use crate::core::gossip::group;
 use crate::core::gossip::{Member, Members, ReplicaCount, Replication};
-use std::net::SocketAddr;
 
 /// The most peers that a message names.
 const MAX_NAMED_PEERS: usize = 10;
 
 /// The body of `/peers`: one line for each member, or JSON.
 pub fn peers_text(members: &Members, format: TextFormat, uptime_ms: u64) -> String {
-    let peers = members.all().iter().map(|member| (member.address, fields(member, uptime_ms)));
+    let fields_of = |member| fields(member, uptime_ms);
+    let all = members.all().iter();
 
     match format {
-        TextFormat::Plain => peers.map(text_line).collect(),
+        TextFormat::Plain => all.map(|member| text_line(member, &fields_of(member))).collect(),
         TextFormat::Json => {
-            let objects: Vec<_> = peers.map(json_object).collect();
+            let objects: Vec<_> =
+                all.map(|member| json_object(member, fields_of(member))).collect();
             format!("{{\"peers\":[{}]}}\n", objects.join(","))
         }
     }
@@ -62,36 +62,61 @@ pub fn join_abridged(peers: &mut dyn Iterator<Item = String>) -> String {
     if others == 0 { named } else { format!("{named} and {others} others") }
 }
 
-type Fields = Vec<(&'static str, Field)>;
+/// One fact about a member.
+struct Field {
+    name: &'static str,
+    /// `None` if it is unknown.
+    value: Option<String>,
+    is_number: bool,
+}
+
+type Fields = [Field; 5];
 
 fn fields(member: &Member, uptime_ms: u64) -> Fields {
     let process = member.process.as_deref();
-    let node = member.node().map(|node| format!("{node:08x}"));
+    let text = |name, value| Field { name, value, is_number: false };
+    let number = |name, value| Field { name, value, is_number: true };
+
     let elapsed_ms = process.map(|process| uptime_ms.saturating_sub(process.exchanged_at_ms));
-    let state = process.map(|process| if process.agreed { "agree" } else { "differ" }.to_owned());
+    let state = process.map(|process| if process.agreed { "agree" } else { "differ" });
     let offset_ms = process.and_then(|process| process.clock_offset_ms);
 
-    let mut fields = vec![
-        ("node", node.map_or(Field::Unknown, Field::Text)),
-        ("lastExchangeMs", elapsed_ms.map_or(Field::Unknown, Field::literal)),
-        ("state", state.map_or(Field::Unknown, Field::Text)),
-        ("clockOffsetMs", offset_ms.map_or(Field::Unknown, Field::literal)),
-        ("failures", Field::literal(member.failures())),
-    ];
-    if !member.is_listed {
-        fields.push(("listed", Field::literal(false)));
+    [
+        text("node", member.node().map(|node| format!("{node:08x}"))),
+        number("lastExchangeMs", elapsed_ms.map(|ms| ms.to_string())),
+        text("state", state.map(str::to_owned)),
+        number("clockOffsetMs", offset_ms.map(|ms| ms.to_string())),
+        number("failures", Some(member.failures().to_string())),
+    ]
+}
+
+fn text_line(member: &Member, fields: &Fields) -> String {
+    let mut line = member.address.to_string();
+    for field in fields {
+        line.extend([" ", field.name, "=", field.value.as_deref().unwrap_or("unknown")]);
     }
-    fields
+    if !member.is_listed {
+        line += " listed=false";
+    }
+
+    line + "\n"
 }
 
-fn text_line((address, fields): (SocketAddr, Fields)) -> String {
-    let pairs: Vec<_> = fields.iter().map(Field::pair).collect();
-    format!("{address} {}\n", pairs.join(" "))
-}
+fn json_object(member: &Member, fields: Fields) -> String {
+    let mut properties = vec![("address", json::quoted(&member.address.to_string()))];
+    for field in fields {
+        let value = match field.value {
+            None => "null".to_owned(),
+            Some(number) if field.is_number => number,
+            Some(text) => json::quoted(&text),
+        };
+        properties.push((field.name, value));
+    }
+    if !member.is_listed {
+        properties.push(("listed", "false".to_owned()));
+    }
 
-fn json_object((address, mut fields): (SocketAddr, Fields)) -> String {
-    fields.insert(0, ("address", Field::Text(address.to_string())));
-    Field::object(fields)
+    json::object(&properties)
 }
 
 #[cfg(test)]

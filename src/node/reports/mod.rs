@@ -3,9 +3,8 @@
 mod gauges;
 
 use self::gauges::gauges;
-use crate::api::TextFormat;
-use crate::api::json::Field;
 use crate::api::problems::ProblemKind;
+use crate::api::{TextFormat, json};
 use crate::config::{COMMIT, VERSION};
 use crate::core::duration::format_seconds;
 use crate::core::gossip::group;
@@ -23,35 +22,71 @@ const NAME_PREFIX: &str = "gossip_sidecar_";
 /// the node and its map. The names that k8s-gossipcar has come first and in its order, since this
 /// sidecar can replace it.
 pub fn stats(node: &Node, format: TextFormat) -> String {
+    let mut body = match format {
+        TextFormat::Plain => StatsBody::Lines(String::new()),
+        TextFormat::Json => StatsBody::Json(Vec::new()),
+    };
+
+    body.number("upTimeSecs", node.uptime().as_secs());
     // k8s-gossipcar writes its local time without a zone. This is UTC, in the same format.
     let started_at = humantime::format_rfc3339_millis(node.started_at).to_string();
-    let mut fields = vec![
-        ("upTimeSecs", Field::literal(node.uptime().as_secs())),
-        ("upSince", Field::Text(started_at.replace('Z', ""))),
-    ];
-    fields.extend(
-        COUNTERS.iter().map(|row| (row.stat, Field::literal(node.metrics.get(row.counter)))),
-    );
-    fields.extend(gauges(node).iter().map(|gauge| (gauge.stat, Field::literal(gauge.value))));
-    fields.extend(identity(node).map(|(name, text)| (name, Field::Text(text))));
+    body.text("upSince", started_at.trim_end_matches('Z'));
 
-    match format {
-        TextFormat::Plain => fields.iter().map(|field| Field::pair(field) + "\n").collect(),
-        TextFormat::Json => Field::object(fields) + "\n",
+    for row in COUNTERS {
+        body.number(row.stat, node.metrics.get(row.counter));
     }
+    for gauge in gauges(node) {
+        body.number(gauge.stat, gauge.value);
+    }
+
+    write_identity(&mut body, node);
+    body.finish()
 }
 
-fn identity(node: &Node) -> [(&'static str, String); 7] {
+fn write_identity(body: &mut StatsBody, node: &Node) {
     let store = node.store();
-    [
-        ("version", VERSION.to_owned()),
-        ("node", format!("{:08x}", store.node())),
-        ("pod", node.config.pod_name.as_deref().unwrap_or_default().to_owned()),
-        ("cluster", node.config.cluster.to_string()),
-        ("gossipKeys", node.secrets.fingerprints().join(",")),
-        ("digest", format!("{:016x}", store.root().xor)),
-        ("defaultsDigest", format!("{:016x}", store.defaults().digest())),
-    ]
+    let node_id = store.node();
+    let map_digest = store.root().xor;
+    let defaults_digest = store.defaults().digest();
+    drop(store);
+
+    body.text("version", VERSION);
+    body.text("node", &format!("{node_id:08x}"));
+    body.text("pod", node.config.pod_name.as_deref().unwrap_or_default());
+    body.text("cluster", &node.config.cluster);
+    body.text("gossipKeys", &node.secrets.fingerprints().join(","));
+    body.text("digest", &format!("{map_digest:016x}"));
+    body.text("defaultsDigest", &format!("{defaults_digest:016x}"));
+}
+
+/// The body so far.
+enum StatsBody {
+    Lines(String),
+    /// Each name, with its value in JSON.
+    Json(Vec<(&'static str, String)>),
+}
+
+impl StatsBody {
+    fn number(&mut self, name: &'static str, value: u64) {
+        match self {
+            Self::Lines(_) => self.text(name, &value.to_string()),
+            Self::Json(properties) => properties.push((name, value.to_string())),
+        }
+    }
+
+    fn text(&mut self, name: &'static str, value: &str) {
+        match self {
+            Self::Lines(lines) => lines.extend([name, "=", value, "\n"]),
+            Self::Json(properties) => properties.push((name, json::quoted(value))),
+        }
+    }
+
+    fn finish(self) -> String {
+        match self {
+            Self::Lines(lines) => lines,
+            Self::Json(properties) => json::object(&properties) + "\n",
+        }
+    }
 }
 
 /// The body of `/metrics`, for Prometheus.
