@@ -1,6 +1,6 @@
 //! The values that `/stats` and `/metrics` read from the node's state each time they are asked.
 
-use crate::core::gossip::Member;
+use crate::core::gossip::{GossipState, Member};
 use crate::core::store::ceiling;
 use crate::node::state::Node;
 use crate::sys::logger::{LOST_LINES, PANICS};
@@ -68,9 +68,10 @@ fn store_gauges(node: &Node) -> Vec<Gauge> {
 fn process_gauges(node: &Node) -> Vec<Gauge> {
     let memory = &node.memory;
     let agrees = |peer: &Member| peer.process.as_ref().is_some_and(|process| process.agreed);
-    let count_listed = |counts: fn(&Member) -> bool| {
-        node.state().members.listed().filter(|peer| counts(peer)).count()
-    };
+    let GossipState { members, lifecycle, .. } = &*node.state();
+    let is_ready = lifecycle.not_ready_reason(members, node.uptime_ms()).is_none();
+    let count_listed =
+        |counts: fn(&Member) -> bool| members.listed().filter(|peer| counts(peer)).count();
 
     gauges! {
         "connections", "connections", memory.connections.admitted_count(),
@@ -87,7 +88,7 @@ fn process_gauges(node: &Node) -> Vec<Gauge> {
             "bytes held for the bodies of responses that are being sent";
         "maxResponseBytes", "response_max_bytes", memory.budget.response_bytes,
             "limit on the bytes held for all responses together";
-        "peers", "peers", count_listed(|_| true),
+        "peers", "peers", members.listed().count(),
             "other pods that the latest DNS answer lists";
         "peersAgreeing", "peers_agreeing", count_listed(agrees),
             "peers in DNS that had the same map as this pod in their last exchange";
@@ -109,7 +110,7 @@ fn process_gauges(node: &Node) -> Vec<Gauge> {
              exchange";
         "acceptedConnections", "peer_connections_accepted", node.accepted_connections.load(Relaxed),
             "open connections from peers to this pod";
-        "ready", "ready", node.not_ready_reason().is_none(),
+        "ready", "ready", is_ready,
             "1 while this pod is ready, 0 while it is starting or stopping";
         "upSecs", "up_seconds", node.uptime().as_secs(),
             "seconds since the sidecar started";
