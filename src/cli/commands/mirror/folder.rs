@@ -196,7 +196,10 @@ impl MirrorFolder {
             Some(hash) => self.files.insert(name.to_owned(), hash),
             None => self.files.remove(name),
         };
-        note_files(self.files.keys());
+        let is_overwrite = staged.is_some() && hash.is_some();
+        if !is_overwrite {
+            note_files(self.files.keys());
+        }
 
         if hash == published {
             self.changed.remove(name);
