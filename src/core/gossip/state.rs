@@ -101,13 +101,7 @@ impl GossipState {
         if !self.members.has_only_joined(peer) {
             self.members.tombstone_ttls.record(peer, summary, store.expiry.own_ttl_ms(), uptime_ms);
         }
-        self.recovery.record_exchange(
-            &mut self.members,
-            &self.lone_look_ups,
-            member,
-            summary,
-            uptime_ms,
-        );
+        self.record_exchange(member, summary, uptime_ms);
         self.apply_tombstone_ttl(store, uptime_ms);
         let has_clock_jumped = self.record_clock(store, key_hash(&peer.to_string()), summary);
 
@@ -128,13 +122,7 @@ impl GossipState {
     /// Records a successful exchange that a peer has opened. `caller` is the address at which that
     /// peer listens. Returns whether the exchange may change whom to call.
     pub fn record_answer(&mut self, caller: SocketAddr, summary: &Summary, uptime_ms: u64) -> bool {
-        self.recovery.record_exchange(
-            &mut self.members,
-            &self.lone_look_ups,
-            None,
-            summary,
-            uptime_ms,
-        );
+        self.record_exchange(None, summary, uptime_ms);
         let concerns_scheduler = self.members.record_caller(caller, summary, uptime_ms);
 
         // A pod that has the keys of a degraded node says `starting` even while it serves.
@@ -143,5 +131,10 @@ impl GossipState {
             self.members.update(caller, |member| member.has_caught_up = true);
         }
         concerns_scheduler
+    }
+
+    fn record_exchange(&mut self, called: Option<SocketAddr>, summary: &Summary, uptime_ms: u64) {
+        let Self { members, recovery, lone_look_ups, .. } = self;
+        recovery.record_exchange(members, lone_look_ups, called, summary, uptime_ms);
     }
 }
