@@ -136,7 +136,7 @@ mutation "a write is taken after the last look at who has everything" src/core/g
 mutation "a drain never ends" src/core/gossip/drain.rs \
     'elapsed_ms >= self.timeout_ms' 'elapsed_ms == u64::MAX - self.timeout_ms' --lib gossip::drain::
 mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs \
-    'is_list_current && group::may_exit_alone(members)' 'is_list_current && members.has_known_others() && revision == 0' \
+    'is_list_current && group::may_exit_alone(members)' 'is_list_current && !group::may_exit_alone(members) && revision == 0' \
     --lib gossip::drain::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
 mutation "a holder that no longer responds counts" src/core/gossip/member.rs \
