@@ -1,12 +1,12 @@
-//! An exchange, in either role, with a peer that sends anything at all; or news from such a peer.
+//! An exchange, in either role, with a peer that sends anything at all; or pushes from such a peer.
 //!
 //! The first byte of the input chooses our side (see `Scene`), and the rest is what the peer sends.
 #![no_main]
 
-use gossip_sidecar::news::NewsReader;
+use gossip_sidecar::push::PushReader;
 use gossip_sidecar::{
     Claim, Entry, Exchange, ExchangeKind, FULL_TURN_BYTES, Fresh, Identity, KnownToHave,
-    MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, Message, NewsSupport, Next, ResponderTrust,
+    MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, Message, Next, PushSupport, ResponderTrust,
     Store, Summary, Version, WIRE_VERSIONS,
 };
 use gossip_sidecar_fuzz::{
@@ -26,7 +26,7 @@ fuzz_target!(|bytes: &[u8]| {
     let mut ours = scene.store(1);
     let before = contents(&ours);
 
-    let run = if scene.reads_news { read_news } else { run_exchange };
+    let run = if scene.reads_pushes { read_pushes } else { run_exchange };
     let (peak_bytes, records) = peak_bytes(|| run(&scene, &mut ours, input));
 
     assert!(peak_bytes < (4 << 20) + 64 * input.len(), "{peak_bytes} bytes");
@@ -40,7 +40,7 @@ fuzz_target!(|bytes: &[u8]| {
 struct Scene {
     is_initiator: bool,
     is_isolated: bool,
-    reads_news: bool,
+    reads_pushes: bool,
     keys: usize,
 }
 
@@ -50,7 +50,7 @@ impl Scene {
         Self {
             is_initiator: byte & 1 > 0,
             is_isolated: byte & 2 > 0,
-            reads_news: byte >= 0xc0,
+            reads_pushes: byte >= 0xc0,
             keys,
         }
     }
@@ -82,7 +82,7 @@ fn identity(is_isolated: bool) -> Identity {
         tombstone_ttl_ms: TOMBSTONE_TTL_MS,
         claim: if is_isolated { Claim::Starting } else { Claim::Whole },
         trust: ResponderTrust::Trusted,
-        news: NewsSupport::Offered,
+        push: PushSupport::Offered,
         ..Identity::default()
     }
 }
@@ -161,10 +161,10 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
     records
 }
 
-/// Reads news up to the first refusal, and returns all records received.
-fn read_news(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry> {
+/// Reads pushes up to the first refusal, and returns all records received.
+fn read_pushes(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry> {
     let mut records = Vec::new();
-    let mut reader = NewsReader::new(7);
+    let mut reader = PushReader::new(7);
     while let Ok(message) = Message::read(&mut input) {
         if let Message::Record(record) = &message {
             records.push(record.clone());

@@ -60,7 +60,7 @@ impl KernelBuffers {
         })
     }
 
-    /// The send buffer stays as it is until a long turn, since this side sends no news.
+    /// The send buffer stays as it is until a long turn, since this side sends no pushes.
     pub fn of_accepted(memory: &Memory, tcp: &TcpStream) -> Option<Self> {
         let buffers = Self::new(memory, INCOMING_BUFFER_BYTES)?;
 

@@ -1,8 +1,8 @@
 //! The connection pool: idle connections that this node has opened to peers, and keeps for reuse.
 
-use crate::core::exchange::{NewsSupport, STALL_MS};
+use crate::core::exchange::{PushSupport, STALL_MS};
 use crate::core::gossip::LinkStatus;
-use crate::core::news::connections_to_keep;
+use crate::core::push::connections_to_keep;
 use crate::core::wire::{Message, WIRE_VERSIONS};
 use crate::node::Key;
 use crate::peer::connection::Connection;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// they do not drop one just as we reuse it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Idle connections to the peers that we send news to. `C` is a connection, or a stand-in in tests.
+/// Idle connections to the peers that we send pushes to. `C` is a connection, or a stand-in in tests.
 pub struct KeptConnections<C> {
     idle: Vec<Idle<C>>,
     capacity: usize,
@@ -65,7 +65,7 @@ impl<C> KeptConnections<C> {
     }
 
     /// Adds a connection. If there is no room, the least recently used one is closed. Connections
-    /// to the peers in our news tree are closed only if no others are left.
+    /// to the peers in our broadcast tree are closed only if no others are left.
     pub fn keep(
         &mut self,
         peer: SocketAddr,
@@ -99,14 +99,14 @@ pub struct Outbound {
     pub connection: Box<Connection>,
     /// The wire version in which the next exchange begins.
     pub version: u64,
-    pub news: NewsSupport,
+    pub push: PushSupport,
     /// See [`Summary::marks_told`](crate::core::exchange::Summary).
     pub marks_told: Option<u64>,
     /// See [`KnownToHave`](crate::core::store::KnownToHave).
     pub pushed_revision: u64,
     /// Whether the segment size is limited, because the path seems to drop large packets.
     pub has_small_packets: bool,
-    /// Since when the socket has had no room for news.
+    /// Since when the socket has had no room for pushes.
     full_since: Option<Instant>,
 }
 
@@ -115,7 +115,7 @@ impl Outbound {
         Self {
             connection,
             version: *WIRE_VERSIONS.start(),
-            news: NewsSupport::Offered,
+            push: PushSupport::Offered,
             marks_told: None,
             pushed_revision: 0,
             has_small_packets,
@@ -123,9 +123,9 @@ impl Outbound {
         }
     }
 
-    /// Whether the connection may carry news, given the gossip keys that are valid now.
+    /// Whether the connection may carry pushes, given the gossip keys that are valid now.
     pub fn is_link(&self, keys: &[Key]) -> bool {
-        self.news == NewsSupport::Agreed && self.connection.is_reusable(keys)
+        self.push == PushSupport::Agreed && self.connection.is_reusable(keys)
     }
 
     /// Reads the answers to `ack` that have arrived, without waiting. Fails if the peer has closed

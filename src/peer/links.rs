@@ -1,6 +1,6 @@
 //! The lock around the core's [`GossipLoop`], the operations that threads do under that lock, and
 //! the *links*: the TCP connections on which the loop pushes fresh writes
-//! ([news](crate::core::news)) to peers.
+//! ([pushes](crate::core::push)) to peers.
 //!
 //! The loop never waits for a peer. So any thread runs the loop itself after it has made a write or
 //! finished an exchange. The gossip thread does the remaining work.
@@ -9,7 +9,7 @@ use crate::core::gossip::{
     Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Now, Orders,
     Outcome, Question, Scheduler,
 };
-use crate::core::news::{Batch, Outbox};
+use crate::core::push::{Batch, Outbox};
 use crate::core::store::Store;
 use crate::node::{Counter, Node};
 use crate::peer::kept::{KeptConnections, Outbound};
@@ -63,7 +63,7 @@ impl Links {
 
     /// Sends the local writes, unless they come so fast that they had better travel together.
     pub fn send_writes(&self) {
-        self.node.note_news();
+        self.node.note_push();
         if self.is_left_to_gossip.load(Relaxed) {
             return;
         }
@@ -82,7 +82,7 @@ impl Links {
         self.carry_out_and_unlock(state, orders);
     }
 
-    /// Passes on the news that has just been read.
+    /// Passes on the pushes that has just been read.
     pub fn pass_on(&self) {
         let mut state = self.lock();
         let LinkState { gossip, host } = &mut *state;
@@ -137,7 +137,7 @@ impl Links {
     /// Keeps a connection after its exchange.
     pub fn keep(&self, peer: SocketAddr, outbound: Outbound) {
         let LinkState { gossip, host } = &mut *self.lock();
-        let is_in_tree = |peer| gossip.sends_news_to(peer);
+        let is_in_tree = |peer| gossip.pushes_to(peer);
         host.kept.keep(peer, outbound, &is_in_tree, Instant::now());
         host.publish_count();
     }
@@ -153,8 +153,8 @@ impl Links {
         if state.gossip.holds_writes() {
             self.is_left_to_gossip.store(true, Relaxed);
         }
-        if orders.needs_news_event {
-            node.has_sent_news_event.store(false, Relaxed);
+        if orders.needs_push_event {
+            node.has_sent_push_event.store(false, Relaxed);
         }
         if orders.are_look_ups_due {
             node.look_up_rescheduled.notify_all();
@@ -214,7 +214,7 @@ impl LinkState {
         }
 
         // The new loop has to be run, and to be told of the next write.
-        node.has_sent_news_event.store(false, Relaxed);
+        node.has_sent_push_event.store(false, Relaxed);
         node.send_event(Event::Changed);
 
         Self {

@@ -27,7 +27,7 @@ use std::time::Duration;
 pub const FIRST_LINE_TIMEOUT_MS: u64 = 1_000;
 
 /// The most that the kernel queues unsent on a socket. It reports room only while less than half of
-/// this is queued, so a whole batch of news then fits.
+/// this is queued, so a whole batch of pushes then fits.
 const MAX_UNSENT_BYTES: u32 = 128 * 1024;
 
 /// How long [`PeerSocket::is_still_stalled`] waits for a peer that may only be slow.
@@ -42,7 +42,7 @@ const TIMEOUT_STEP_MS: u64 = 50;
 /// Enough for the whole first turn of an exchange, or for a small write.
 const READ_AHEAD_BYTES: usize = ONE_PACKET_BYTES;
 
-/// Enough for the answers to fifty batches of news. If more are waiting, the last one read is
+/// Enough for the answers to fifty batches of pushes. If more are waiting, the last one read is
 /// usually cut off, and the connection is then replaced.
 const MAX_ANSWERS_BYTES: usize = 2048;
 

@@ -71,7 +71,7 @@ everywhere() {
     mutation "$1, simulated" "${@:2}" --test core_tests scenarios::feeds::
 }
 news() {
-    mutation "news: $1" "src/core/$2" "${@:3}" --test core_tests -- news:: scheduler::deliveries exchange::links
+    mutation "pushes: $1" "src/core/$2" "${@:3}" --test core_tests -- push:: scheduler::deliveries exchange::links
 }
 absence() {
     mutation "absence: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::absences

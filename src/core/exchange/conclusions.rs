@@ -6,10 +6,10 @@
 //! which the responder had all our entries. [`super::isolation`] uses receipts to prove that a key
 //! was deleted.
 
-use super::identity::{Identity, NewsSupport};
+use super::identity::{Identity, PushSupport};
 use super::isolation::Evidence;
 use super::room::Room;
-use super::summary::{Completeness, NewsAgreement, Summary};
+use super::summary::{Completeness, PushAgreement, Summary};
 use super::turn::{Gaps, Omission};
 use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, SeenRevision, Store};
 use crate::core::wire::{Claim, Closing, Dialect};
@@ -89,11 +89,11 @@ impl Conclusions<'_> {
     fn draw_on_either_side(&mut self) {
         self.summary.next_protocol_version = self.dialect.next_version();
 
-        // News is offered in an optional line, which may have to wait for the next exchange.
+        // Pushes are offered in an optional line, which may have to wait for the next exchange.
         let may_agree_later =
-            self.dialect.is_upgrading() && self.identity.news != NewsSupport::None;
-        if self.summary.news == NewsAgreement::Undecided && !may_agree_later {
-            self.summary.news = NewsAgreement::Declined;
+            self.dialect.is_upgrading() && self.identity.push != PushSupport::None;
+        if self.summary.push == PushAgreement::Undecided && !may_agree_later {
+            self.summary.push = PushAgreement::Declined;
         }
 
         self.summary.completeness = self.completeness();
@@ -194,7 +194,7 @@ impl Conclusions<'_> {
                 self.wall_ms,
             );
 
-            // In an exchange of several round trips, news may reach the responder after the hello,
+            // In an exchange of several round trips, pushes may reach the responder after the hello,
             // so that this revision is out of date by now.
             let took_one_round_trip = self.peer_turns == 0;
             self.summary.has_seen_current_revision = took_one_round_trip;

@@ -33,7 +33,7 @@ pub struct Identity {
     pub claim: Claim,
     /// Whether the node only visits the group, and so holds nothing for its peers.
     pub is_guest: bool,
-    pub news: NewsSupport,
+    pub push: PushSupport,
     /// [`Summary::marks_told`](super::Summary) of the previous exchange on the connection.
     pub marks_told: Option<u64>,
 
@@ -111,13 +111,13 @@ pub enum ResponderTrust {
     TrustedAndAskedForAddresses,
 }
 
-/// Whether a connection may carry news, that is fresh writes, between its exchanges.
+/// Whether a connection may carry pushes, that is fresh writes, between its exchanges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum NewsSupport {
-    /// This node neither offers nor accepts news, like a release up to 0.2.0.
+pub enum PushSupport {
+    /// This node neither offers nor accepts pushes, like a release up to 0.2.0.
     #[default]
     None,
-    /// This node offers news, and the peer has not agreed yet.
+    /// This node offers pushes, and the peer has not agreed yet.
     Offered,
     /// Both sides have agreed in an earlier exchange on this connection.
     Agreed,

@@ -14,10 +14,10 @@ use crate::core::wire::{Dialect, Message, announcement_bytes};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExchangeKind {
     /// A routine comparison of the stores. The peer is expected to have had our recent updates as
-    /// news.
+    /// pushes.
     AntiEntropy,
     /// To bring the peer our recent updates. The peer passes them on by calling the nodes on levels
-    /// 1 to `height` of its own [news tree](crate::core::news); with 0 it calls none.
+    /// 1 to `height` of its own [broadcast tree](crate::core::push); with 0 it calls none.
     Push { height: u8 },
 }
 
@@ -28,7 +28,7 @@ impl Default for ExchangeKind {
 }
 
 impl ExchangeKind {
-    /// Up to which level of the news tree the peer is asked to pass our updates on.
+    /// Up to which level of the broadcast tree the peer is asked to pass our updates on.
     pub(super) fn height(self) -> u8 {
         match self {
             Self::AntiEntropy => 0,

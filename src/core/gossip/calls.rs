@@ -24,7 +24,7 @@ const MAX_IN_DOUBT: usize = MAX_OPENED - RESERVED_FOR_DELIVERIES - 1;
 /// The most exchanges that a node has open at a time.
 pub const MAX_OPENED: usize = MAX_ON_TIME + MAX_SLOW;
 
-/// How many of the slots only deliveries of news may use.
+/// How many of the slots only deliveries of pushes may use.
 const RESERVED_FOR_DELIVERIES: usize = 2;
 
 /// No exchange counts as slow before this time, since its threads may be waiting for a processor.
@@ -144,7 +144,7 @@ impl OpenCalls {
             (_, Prospect::Unavailable) => {
                 to_unavailable < MAX_TO_UNAVAILABLE && self.additional() < MAX_SLOW
             }
-            (Purpose::Wanted(Priority::News), _) => self.taken_slots() < MAX_ON_TIME,
+            (Purpose::Wanted(Priority::Push), _) => self.taken_slots() < MAX_ON_TIME,
             _ => self.has_unreserved_room(),
         }
     }

@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 
 #[derive(Debug)]
 pub enum Event {
-    /// The map has changed, by a write or by news. Further changes need no event until
-    /// [`Orders::needs_news_event`](super::Orders::needs_news_event) says so.
-    News,
+    /// The map has changed, by a write or by pushes. Further changes need no event until
+    /// [`Orders::needs_push_event`](super::Orders::needs_push_event) says so.
+    Push,
     /// Only wakes the scheduler, since one of its inputs has changed: the members, who waits for
     /// them, or the outbox.
     Changed,
-    /// An exchange has brought records that news should have brought earlier.
-    MissedNews,
+    /// An exchange has brought records that pushes should have brought earlier.
+    MissedPush,
     /// A peer has asked us to repair our levels of the tree up to this height.
     Repair(u8),
     /// The exchange that we opened with this address has ended, or failed for this reason.
@@ -27,19 +27,19 @@ pub enum Event {
 impl Event {
     /// What a successful exchange means for the scheduler, whoever opened it.
     pub fn of_exchange(summary: &Summary) -> impl Iterator<Item = Self> {
-        let news = if summary.taken == 0 {
+        let push = if summary.taken == 0 {
             None
-        } else if summary.has_missed_news {
-            Some(Self::MissedNews)
+        } else if summary.has_missed_push {
+            Some(Self::MissedPush)
         } else {
-            Some(Self::News)
+            Some(Self::Push)
         };
         let repair = match summary.height_to_repair {
             0 => None,
             height => Some(Self::Repair(height)),
         };
 
-        [news, repair].into_iter().flatten()
+        [push, repair].into_iter().flatten()
     }
 }
 
@@ -49,12 +49,12 @@ pub enum Outcome {
     /// Each side has everything that the other had.
     Complete {
         /// Whether the peer lacked anything that we had.
-        was_news: bool,
+        was_push: bool,
     },
     /// The exchange succeeded, but there was more to move than fits into one.
     Incomplete {
         /// Whether any record moved, in either direction.
-        was_news: bool,
+        was_push: bool,
     },
     /// The peer is at its connection limit.
     Busy,
@@ -68,10 +68,10 @@ impl Outcome {
     /// The outcome of an exchange that did not fail.
     pub fn of(summary: &Summary) -> Self {
         match summary.peer {
-            Some(_) if summary.is_complete() => Self::Complete { was_news: summary.given > 0 },
+            Some(_) if summary.is_complete() => Self::Complete { was_push: summary.given > 0 },
             // Retrying at once would not make room in a full store.
-            Some(_) if summary.is_either_side_full => Self::Complete { was_news: false },
-            _ => Self::Incomplete { was_news: summary.given + summary.taken > 0 },
+            Some(_) if summary.is_either_side_full => Self::Complete { was_push: false },
+            _ => Self::Incomplete { was_push: summary.given + summary.taken > 0 },
         }
     }
 
@@ -81,6 +81,6 @@ impl Outcome {
 
     /// Whether the exchange did not complete, or found something that the peer lacked.
     pub(super) fn is_eventful(self) -> bool {
-        self != Self::Complete { was_news: false }
+        self != Self::Complete { was_push: false }
     }
 }

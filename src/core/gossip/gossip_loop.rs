@@ -1,4 +1,4 @@
-//! The event loop that drives gossip: it sends news, handles events, and says which peers to call.
+//! The event loop that drives gossip: it sends pushes, handles events, and says which peers to call.
 //!
 //! A thread that has written to the map or has an event runs the loop itself, so that no second
 //! thread has to be woken. The gossip thread runs the loop when a timer is due, or when another
@@ -14,7 +14,7 @@ use super::members::TableChange;
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
 use super::state::GossipState;
 use crate::core::exchange::ExchangeKind;
-use crate::core::news::{Batch, Outbox};
+use crate::core::push::{Batch, Outbox};
 use crate::core::store::Store;
 use std::net::SocketAddr;
 
@@ -45,7 +45,7 @@ pub struct GossipLoop {
     last_complete: LastComplete,
     /// The batch being sent. It is reused, since allocating costs more than sending.
     batch: Batch,
-    /// When to go on with a peer that could not be sent all of its news.
+    /// When to go on with a peer that could not be sent all of its pushes.
     resend_at_ms: Option<u64>,
     /// When the gossip thread wakes up by itself.
     gossip_wakes_at_ms: u64,
@@ -97,9 +97,9 @@ pub struct Orders {
     pub have_members_changed: bool,
     /// Whether a look-up was brought forward, so that the resolvers must be woken.
     pub are_look_ups_due: bool,
-    /// Whether a round has dealt with the last [`Event::News`], so that the next change of the map
+    /// Whether a round has dealt with the last [`Event::Push`], so that the next change of the map
     /// has to send another.
-    pub needs_news_event: bool,
+    pub needs_push_event: bool,
     /// When the loop has to run again, at the latest.
     next_run_ms: u64,
 }
@@ -111,7 +111,7 @@ pub struct Call {
     pub kind: ExchangeKind,
 }
 
-// Sending news.
+// Sending pushes.
 impl GossipLoop {
     pub fn new(scheduler: Scheduler, outbox: Outbox, state: &mut GossipState) -> Self {
         // After a panic, a new loop finds a table that is filled already.
@@ -133,17 +133,17 @@ impl GossipLoop {
         self.orders_after_sending(host)
     }
 
-    /// Forwards the news that has just been read, without batching: the writer has batched it
+    /// Forwards the pushes that has just been read, without batching: the writer has batched it
     /// already if that was needed.
     pub fn pass_on(&mut self, host: &mut impl GossipHost) -> Orders {
         let now_ms = host.uptime_ms();
-        let peers = host.with_store(|store| self.outbox.poll_peers_with_news(store, now_ms));
+        let peers = host.with_store(|store| self.outbox.poll_peers_to_push_to(store, now_ms));
 
         self.send_to_each(host, peers);
         self.orders_after_sending(host)
     }
 
-    /// Sends a peer its news before an exchange takes over its link, so that the exchange finds the
+    /// Sends a peer its pushes before an exchange takes over its link, so that the exchange finds the
     /// maps equal. Returns the revision up to which the link has carried our writes; 0 if unknown.
     pub fn lend_link(&mut self, host: &mut impl GossipHost, peer: SocketAddr) -> u64 {
         let may_send = host.has_link(peer) && !self.last_complete.is_isolated(host.now());
@@ -159,7 +159,7 @@ impl GossipLoop {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| {
             let is_due = self.batching.poll_send(store.recent_updates.end(), now_ms);
-            is_due.then(|| self.outbox.poll_peers_with_news(store, now_ms))
+            is_due.then(|| self.outbox.poll_peers_to_push_to(store, now_ms))
         });
 
         if let Some(peers) = peers {
@@ -227,7 +227,7 @@ impl GossipLoop {
         Ok(link)
     }
 
-    /// The whole loop has to run only if some news has found no link.
+    /// The whole loop has to run only if some pushes have found no link.
     fn orders_after_sending(&mut self, host: &mut impl GossipHost) -> Orders {
         let needs_call = self.outbox.has_unserved()
             && host.with_state(|state| want_unserved(&mut state.members, &mut self.outbox));
@@ -243,8 +243,8 @@ impl GossipLoop {
 
     /// When to send, even without a new update.
     fn send_at_ms(&self) -> Option<u64> {
-        let waiting_news_ms = self.batching.holds_until_ms().or(self.resend_at_ms);
-        waiting_news_ms.or_else(|| self.outbox.next_check_at_ms())
+        let waiting_push_ms = self.batching.holds_until_ms().or(self.resend_at_ms);
+        waiting_push_ms.or_else(|| self.outbox.next_check_at_ms())
     }
 
     /// Whether writes are being held back, so that the gossip thread will send them.
@@ -252,14 +252,14 @@ impl GossipLoop {
         self.batching.holds_until_ms().is_some()
     }
 
-    pub fn sends_news_to(&self, peer: SocketAddr) -> bool {
+    pub fn pushes_to(&self, peer: SocketAddr) -> bool {
         self.outbox.has_branch(peer)
     }
 }
 
 // The whole loop.
 impl GossipLoop {
-    /// Runs the loop once: takes in what has happened, sends news, and chooses whom to call.
+    /// Runs the loop once: takes in what has happened, sends pushes, and chooses whom to call.
     pub fn run(&mut self, host: &mut impl GossipHost) -> Orders {
         let mut orders = Orders::until(u64::MAX);
         let now_ms = host.uptime_ms();
@@ -343,14 +343,14 @@ impl GossipLoop {
 
     fn choose_calls(&mut self, state: &mut GossipState, orders: &mut Orders, now_ms: u64) {
         let GossipState { members, lifecycle, .. } = state;
-        let knew_of_news = self.scheduler.knows_of_news();
+        let knew_of_push = self.scheduler.knows_of_push();
         let scheduled_ms = loop {
             match self.scheduler.step(members, &mut self.outbox, now_ms) {
                 Action::Exchange { peer, kind } => orders.calls.push(Call { peer, kind }),
                 Action::WaitUntil(time_ms) => break time_ms,
             }
         };
-        orders.needs_news_event = knew_of_news && !self.scheduler.knows_of_news();
+        orders.needs_push_event = knew_of_push && !self.scheduler.knows_of_push();
         orders.are_look_ups_due = members.discovery.take_rescheduled();
 
         let ready_ms = lifecycle.ready_in_ms(members, now_ms).map(|left_ms| now_ms + left_ms);
@@ -370,7 +370,7 @@ impl GossipLoop {
     }
 
     /// Returns whether the gossip thread would sleep too long for these orders, and must be woken.
-    /// That costs as much as sending the news.
+    /// That costs as much as sending the pushes.
     pub fn shorten_sleep(&mut self, orders: &Orders) -> bool {
         let is_earlier = orders.next_run_ms < self.gossip_wakes_at_ms;
         self.gossip_wakes_at_ms = self.gossip_wakes_at_ms.min(orders.next_run_ms);
@@ -387,7 +387,7 @@ impl Orders {
             has_degraded_changed: false,
             have_members_changed: false,
             are_look_ups_due: false,
-            needs_news_event: false,
+            needs_push_event: false,
             next_run_ms,
         }
     }
@@ -404,7 +404,7 @@ pub struct Batching {
 }
 
 impl Batching {
-    /// Notes the number of updates since the start, and returns whether news is to be sent now.
+    /// Notes the number of updates since the start, and returns whether pushes are to be sent now.
     pub fn poll_send(&mut self, total_updates: u64, now_ms: u64) -> bool {
         let limit = if self.is_holding { FLOOD_ENDS_AT } else { FLOOD_BEGINS_ABOVE };
         let is_flood = total_updates.saturating_sub(self.updates_before_window) > limit;

@@ -16,7 +16,7 @@
 //! | unavailable | failing or draining |
 //! | seems gone | suspect or draining |
 
-use crate::core::exchange::{NewsAgreement, Summary};
+use crate::core::exchange::{PushAgreement, Summary};
 use crate::core::store::{Holder, KnownToHave, Size};
 use crate::core::wire::Claim;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ const MIN_PAUSE_MS: u64 = 1_000;
 /// The longest pause: by then the address may belong to a new pod.
 pub(super) const MAX_PAUSE_MS: u64 = 5_000;
 
-/// Once the pause has grown to this, with the third failure, news no longer waits for the peer.
+/// Once the pause has grown to this, with the third failure, pushes no longer waits for the peer.
 const GIVE_UP_AT_PAUSE_MS: u64 = 4 * MIN_PAUSE_MS;
 
 /// An address belongs to one process if this many connections in a row reach the same process.
@@ -89,12 +89,12 @@ pub struct Member {
     /// How many incomplete exchanges in a row have moved no record.
     pub(super) futile_calls: u8,
 
-    // Its part in spreading news.
-    /// Whether the peer agreed, in our last successful call, to take news on that connection.
-    pub(super) news: NewsAgreement,
+    // Its part in spreading pushes.
+    /// Whether the peer agreed, in our last successful call, to take pushes on that connection.
+    pub(super) push: PushAgreement,
     /// Whether the next call to end is the second on its connection, which makes that a link.
     pub(super) is_opening_link: bool,
-    /// Whether the peer cannot pass news on, since it is of an older release or is full.
+    /// Whether the peer cannot pass pushes on, since it is of an older release or is full.
     pub(super) is_leaf: bool,
     /// Whether an exchange or an `ack` has taken too long. The next successful exchange clears it.
     pub(super) is_slow: bool,
@@ -133,13 +133,13 @@ pub struct Failure {
 pub(super) enum Priority {
     /// Nobody waits for it, so such calls are rate-limited.
     Spare,
-    /// As soon as there is room beside the news.
+    /// As soon as there is room beside the pushes.
     Soon,
     /// Our join waits for a pod that is known to be there. That pod goes before the untried
     /// addresses, since it can tell which of those have left.
     Join,
-    /// The member lacks news that no link can carry.
-    News,
+    /// The member lacks pushes that no link can carry.
+    Push,
 }
 
 /// A point in this node's history, given by a call and a revision. A member has to be called again
@@ -181,7 +181,7 @@ impl Member {
             asked: Question::default(),
             back_off: BackOff::default(),
             futile_calls: 0,
-            news: NewsAgreement::Undecided,
+            push: PushAgreement::Undecided,
             is_opening_link: false,
             is_leaf: false,
             is_slow: false,
@@ -224,12 +224,12 @@ impl Member {
         self.has_caught_up |=
             matches!(summary.claim_of_peer(), Claim::Whole | Claim::Degraded { .. });
 
-        self.news = summary.news;
-        match summary.news {
+        self.push = summary.push;
+        match summary.push {
             // A peer whose store is full cannot forward what it cannot store.
-            NewsAgreement::Agreed => self.is_leaf = summary.peer_is_full,
-            NewsAgreement::Declined => self.is_leaf = true,
-            NewsAgreement::Undecided => {}
+            PushAgreement::Agreed => self.is_leaf = summary.peer_is_full,
+            PushAgreement::Declined => self.is_leaf = true,
+            PushAgreement::Undecided => {}
         }
     }
 
@@ -378,7 +378,7 @@ impl Member {
         self.staying_process().is_some_and(|process| process.is_full)
     }
 
-    /// Whether the peer can be relied on to pass news on. A peer that was never called can.
+    /// Whether the peer can be relied on to pass pushes on. A peer that was never called can.
     pub(super) fn may_forward(&self) -> bool {
         !self.is_leaf && !self.is_slow && !self.is_failing() && !self.is_said_to_drain
     }
@@ -489,7 +489,7 @@ impl Process {
 
         if summary.peer_claim.is_some() {
             self.release = Release::Current;
-        } else if self.release == Release::Unknown && summary.news != NewsAgreement::Undecided {
+        } else if self.release == Release::Unknown && summary.push != PushAgreement::Undecided {
             self.release = Release::Earlier;
         }
         if let Some(uptime_ms) = summary.peer_uptime_ms {
@@ -554,7 +554,7 @@ impl BackOff {
         self.pause_ms > 0
     }
 
-    /// Whether the peer is left alone for so long that news should not wait for it.
+    /// Whether the peer is left alone for so long that pushes should not wait for it.
     pub fn is_long(&self) -> bool {
         self.pause_ms >= GIVE_UP_AT_PAUSE_MS
     }

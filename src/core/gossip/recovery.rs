@@ -182,7 +182,7 @@ impl Recovery {
         }
     }
 
-    /// The same without the names of the cluster and the pod, which news has no need for.
+    /// The same without the names of the cluster and the pod, which pushes have no need for.
     pub fn nameless_identity(&mut self, lifecycle: &Lifecycle, now: Now) -> Identity {
         let mut identity = Identity {
             protocol_version: *WIRE_VERSIONS.end(),

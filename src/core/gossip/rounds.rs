@@ -5,19 +5,19 @@
 //! N nodes in O(log N) rounds (Karp et al., "Randomized Rumor Spreading", 2000).
 //!
 //! While all peers agree, a node *rests*: its interval backs off, doubling with each round up to a
-//! limit. Any news, failure or change of peers ends the rest.
+//! limit. Any pushes, failure or change of peers ends the rest.
 //!
 //! While a node rests, most of its rounds call the peer with the next higher address, its
 //! successor, instead of following the cycle. The successors form a *ring*, so one interval still
 //! reveals any difference or dead node, over connections that stay open and rarely cross between
-//! sites. A large group also uses the ring while news is flowing and the rounds find nothing to
+//! sites. A large group also uses the ring while pushes are flowing and the rounds find nothing to
 //! repair.
 
 use super::calls::{OpenCalls, Purpose};
 use super::group;
 use super::member::Member;
 use super::members::Members;
-use crate::core::news::MAX_DIRECT_PEERS;
+use crate::core::push::MAX_DIRECT_PEERS;
 use fastrand::Rng;
 use std::net::SocketAddr;
 
@@ -28,7 +28,7 @@ const MAX_TRIES: u32 = 3;
 /// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
-/// Rounds without news before a node may rest. They catch any news that it has missed.
+/// Rounds without pushes before a node may rest. They catch any pushes that it has missed.
 const QUIET_ROUNDS: u32 = 5;
 
 /// The longest interval at rest: well below the 60 s for which an idle connection is kept.
@@ -46,7 +46,7 @@ pub(super) struct Rounds {
     interval_ms: u64,
     /// Our tombstone TTL, if the node may rest.
     tombstone_ttl_ms: Option<u64>,
-    /// Rounds since the last news, failure or change of peers.
+    /// Rounds since the last pushes, failure or change of peers.
     quiet_rounds: u32,
     /// When the next round begins.
     due_ms: u64,
@@ -57,7 +57,7 @@ pub(super) struct Rounds {
     /// Counts the calls of `route_along_ring`, to tell when it is the cycle's turn.
     ring_rounds: u32,
     /// Whether the map has changed since the last round began.
-    has_news: bool,
+    has_pending_push: bool,
     /// Whether no exchange has failed, or found anything to repair, since the last round began.
     is_in_order: bool,
 }
@@ -82,7 +82,7 @@ impl Rounds {
             tries_left: 0,
             cycle: Vec::new(),
             ring_rounds: 0,
-            has_news: false,
+            has_pending_push: false,
             is_in_order: false,
         }
     }
@@ -160,10 +160,10 @@ impl Rounds {
     /// Decides whether the node rests, and whom the round contacts first. Returns the time until
     /// the next round.
     fn plan(&mut self, members: &Members, now_ms: u64) -> u64 {
-        let news_flows_smoothly = self.has_news && self.is_in_order;
-        self.has_news = false;
+        let pushes_flow_smoothly = self.has_pending_push && self.is_in_order;
+        self.has_pending_push = false;
         self.is_in_order = true;
-        if news_flows_smoothly && members.all().len() > MAX_DIRECT_PEERS {
+        if pushes_flow_smoothly && members.all().len() > MAX_DIRECT_PEERS {
             self.route_along_ring(members);
         }
 
@@ -174,12 +174,12 @@ impl Rounds {
             return self.jittered_interval_ms();
         }
 
-        // A node that nobody calls gets news only through its own rounds.
+        // A node that nobody calls gets pushes only through its own rounds.
         let longest_gap_ms = 3 * max_interval_ms / 2;
         let is_called = members.called_ms.is_some_and(|ms| now_ms < ms + longest_gap_ms);
-        let gets_news = is_called && group::why_incomplete(members).is_none();
+        let gets_pushes = is_called && group::why_incomplete(members).is_none();
         let unsettled: Vec<SocketAddr> = members.unsettled().collect();
-        if members.all().is_empty() || (gets_news && unsettled.is_empty()) {
+        if members.all().is_empty() || (gets_pushes && unsettled.is_empty()) {
             return self.plan_resting_round(members);
         }
 
@@ -254,12 +254,12 @@ impl Rounds {
         self.tries_left = 0;
     }
 
-    pub fn has_news(&self) -> bool {
-        self.has_news
+    pub fn has_pending_push(&self) -> bool {
+        self.has_pending_push
     }
 
-    pub fn note_news(&mut self, now_ms: u64) {
-        self.has_news = true;
+    pub fn note_push(&mut self, now_ms: u64) {
+        self.has_pending_push = true;
         self.end_rest(now_ms);
     }
 

@@ -16,9 +16,9 @@ pub const MAX_SILENT_ADDRESSES: usize = 16;
 /// A line that begins with `?`, other than the attributes of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Extension {
-    /// `?news HEIGHT`: the sender supports news. With a HEIGHT above 0 it also asks the receiver to
-    /// call the peers on the receiver's levels of the news tree, up to that height.
-    News(u8),
+    /// `?news HEIGHT`: the sender supports pushes. With a HEIGHT above 0 it also asks the receiver to
+    /// call the peers on the receiver's levels of the broadcast tree, up to that height.
+    Push(u8),
     /// `?name NAME`: the name of the sender's pod. NAME has the form of a cluster name.
     Name(Box<str>),
     /// `?uptime MS`: for how long the responder has been running.
@@ -73,7 +73,7 @@ impl Extension {
     /// the grammar to report if they are not; `None` for an unknown `verb`.
     pub(super) fn parse(verb: &str, words: &mut Words<'_>) -> Option<(Option<Self>, &'static str)> {
         Some(match verb {
-            "?news" => (words.height().map(Self::News), "?news HEIGHT"),
+            "?news" => (words.height().map(Self::Push), "?news HEIGHT"),
             "?name" => (words.name().map(Self::Name), "?name NAME"),
             "?uptime" => (words.number().map(Self::Uptime), "?uptime MS"),
             "?legacy" => (words.number().map(Self::Legacy), "?legacy UNTIL"),
@@ -131,7 +131,7 @@ fn parse_marks(words: &mut Words<'_>) -> Option<ExpiryMarks> {
 impl fmt::Display for Extension {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::News(height) => write!(f, "?news {height}"),
+            Self::Push(height) => write!(f, "?news {height}"),
             Self::Name(name) => write!(f, "?name {name}"),
             Self::Uptime(ms) => write!(f, "?uptime {ms}"),
             Self::Legacy(until_ms) => write!(f, "?legacy {until_ms}"),

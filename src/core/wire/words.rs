@@ -61,7 +61,7 @@ impl<'a> Words<'a> {
         (length <= max_bytes).then_some(length)
     }
 
-    /// A height in the news tree.
+    /// A height in the broadcast tree.
     pub fn height(&mut self) -> Option<u8> {
         self.number()?.try_into().ok()
     }

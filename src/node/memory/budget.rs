@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::core::disk::SNAPSHOT_BUFFER_BYTES;
 use crate::core::exchange::{FULL_TURN_BYTES, MAX_TURN_OVERRUN_BYTES};
 use crate::core::gossip::MAX_OPENED;
-use crate::core::news::MAX_DIRECT_PEERS;
+use crate::core::push::MAX_DIRECT_PEERS;
 use crate::core::store::{MAX_DEFAULTS, MAX_DEFAULTS_BYTES, ceiling};
 use crate::sys::logger::CHANGE_BACKLOG_BYTES;
 
@@ -36,7 +36,7 @@ const DEFAULT_OVERHEAD_BYTES: u64 = 128;
 const EXCHANGE_BYTES: u64 = 64 * KIB;
 
 /// The kernel's buffers for a connection with a peer. The two sides take turns, so only one of the
-/// two is full at a time. An outgoing connection also carries news, a whole batch at once.
+/// two is full at a time. An outgoing connection also carries pushes, a whole batch at once.
 pub const INCOMING_BUFFER_BYTES: usize = 32 * 1024;
 pub const OUTGOING_BUFFER_BYTES: usize = 48 * 1024;
 

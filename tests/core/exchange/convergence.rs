@@ -201,13 +201,13 @@ fn a_bucket_is_listed_up_to_the_threshold_and_split_above_it() {
 
 #[test]
 fn a_recent_update_needs_no_walk_of_the_trie() {
-    for news in [1, 16] {
+    for push in [1, 16] {
         for by_initiator in [true, false] {
             let records = values("key", 1_000);
             let mut initiator = store_with(1, &records);
             let mut responder = store_with(2, &records);
             let writer = if by_initiator { &mut initiator } else { &mut responder };
-            for record in &records[..news] {
+            for record in &records[..push] {
                 let _ = writer.put(record.key(), [1].into(), None, WALL_MS);
             }
 

@@ -1,19 +1,19 @@
-//! How an exchange agrees on news, and what it costs while news is on its way.
+//! How an exchange agrees on pushes, and what it costs while pushes are on its way.
 //!
-//! News are records that are pushed between exchanges. A link is a connection whose two sides have
-//! agreed to send news.
+//! Pushes are records that are pushed between exchanges. A link is a connection whose two sides have
+//! agreed to send pushes.
 
 use crate::support::{
     FRESH, Outcome, WALL_MS, contents, finish_exchange, member, store_with, values,
 };
-use gossip_sidecar::NewsSupport::{self, Agreed, Offered};
+use gossip_sidecar::PushSupport::{self, Agreed, Offered};
 use gossip_sidecar::{
-    Exchange, ExchangeKind, Identity, KnownToHave, Message, NewsAgreement, Next, Refusal, Store,
+    Exchange, ExchangeKind, Identity, KnownToHave, Message, Next, PushAgreement, Refusal, Store,
 };
 use std::ops::ControlFlow::Continue;
 
-fn speaking(version: u64, news: NewsSupport) -> Identity {
-    Identity { protocol_version: version, news, ..member() }
+fn speaking(version: u64, push: PushSupport) -> Identity {
+    Identity { protocol_version: version, push, ..member() }
 }
 
 fn equal_stores() -> [Store; 2] {
@@ -32,23 +32,23 @@ fn run(
 }
 
 #[test]
-fn the_second_exchange_on_a_connection_agrees_on_news_if_both_sides_speak_it() {
-    let older = NewsSupport::None;
+fn the_second_exchange_on_a_connection_agrees_on_push_if_both_sides_speak_it() {
+    let older = PushSupport::None;
     for (initiator, responder, agreement, offers) in [
-        (speaking(1, Offered), speaking(2, Offered), NewsAgreement::Undecided, 0),
-        (speaking(2, Offered), speaking(2, Offered), NewsAgreement::Agreed, 2),
-        (speaking(2, Agreed), speaking(2, Agreed), NewsAgreement::Agreed, 0),
-        (speaking(1, Offered), speaking(1, older), NewsAgreement::Declined, 0),
-        (speaking(2, Offered), speaking(2, older), NewsAgreement::Declined, 1),
-        (speaking(2, older), speaking(2, Offered), NewsAgreement::Declined, 0),
+        (speaking(1, Offered), speaking(2, Offered), PushAgreement::Undecided, 0),
+        (speaking(2, Offered), speaking(2, Offered), PushAgreement::Agreed, 2),
+        (speaking(2, Agreed), speaking(2, Agreed), PushAgreement::Agreed, 0),
+        (speaking(1, Offered), speaking(1, older), PushAgreement::Declined, 0),
+        (speaking(2, Offered), speaking(2, older), PushAgreement::Declined, 1),
+        (speaking(2, older), speaking(2, Offered), PushAgreement::Declined, 0),
     ] {
         let outcome = run(ExchangeKind::AntiEntropy, [initiator, responder], &mut equal_stores());
 
         let transcript = outcome.transcript();
-        assert_eq!(outcome.initiator.news, agreement, "{transcript}");
+        assert_eq!(outcome.initiator.push, agreement, "{transcript}");
         assert_eq!(
-            outcome.responder.news == NewsAgreement::Agreed,
-            agreement == NewsAgreement::Agreed
+            outcome.responder.push == PushAgreement::Agreed,
+            agreement == PushAgreement::Agreed
         );
         assert_eq!(transcript.matches("?news 0").count(), offers, "{transcript}");
     }
@@ -56,8 +56,8 @@ fn the_second_exchange_on_a_connection_agrees_on_news_if_both_sides_speak_it() {
 
 #[test]
 fn a_repair_is_asked_for_from_version_2_on() {
-    for (version, news, height) in [(1, Offered, 0), (2, Offered, 9), (2, Agreed, 9)] {
-        let sides = [speaking(version, news), speaking(2, news)];
+    for (version, push, height) in [(1, Offered, 0), (2, Offered, 9), (2, Agreed, 9)] {
+        let sides = [speaking(version, push), speaking(2, push)];
         let outcome = run(ExchangeKind::Push { height: 9 }, sides, &mut equal_stores());
         assert_eq!(outcome.responder.height_to_repair, height);
         assert_eq!(outcome.initiator.height_to_repair, 0);
@@ -65,10 +65,10 @@ fn a_repair_is_asked_for_from_version_2_on() {
 }
 
 #[test]
-fn late_answers_to_news_are_skipped_only_on_a_link() {
-    for (news, expected) in [(Agreed, Ok(Next::Listen)), (Offered, Err(Refusal::Grammar))] {
+fn late_answers_to_push_are_skipped_only_on_a_link() {
+    for (push, expected) in [(Agreed, Ok(Next::Listen)), (Offered, Err(Refusal::Grammar))] {
         let [mut store, _] = equal_stores();
-        let identity = speaking(2, news);
+        let identity = speaking(2, push);
         let mut asking = Exchange::initiate(
             identity,
             &mut store,

@@ -48,7 +48,7 @@ fn the_text_of_each_message_is_pinned() {
             b"peers 10.244.1.17 fd00::1:2a\n",
         ),
         (Message::Relay(Subtree { tree: 1, size: 48 }), b"relay 1 48\n"),
-        (Message::Extension(Extension::News(0)), b"?news 0\n"),
+        (Message::Extension(Extension::Push(0)), b"?news 0\n"),
         (Message::Extension(Extension::Name("shop-1".into())), b"?name shop-1\n"),
         (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
         (Message::Extension(Extension::Map(Claim::Starting)), b"?map starting\n"),

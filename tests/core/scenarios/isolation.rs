@@ -146,9 +146,9 @@ fn what_only_a_dead_partner_has_confirmed_is_kept() {
         }
         simulator.delete(1, "old 7");
 
-        let lacks_news = |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
-        simulator.run_while(simulator.now_us() + 30 * SECOND_US, lacks_news);
-        assert!(!lacks_news(&simulator), "node 0 has the writes");
+        let lacks_push = |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
+        simulator.run_while(simulator.now_us() + 30 * SECOND_US, lacks_push);
+        assert!(!lacks_push(&simulator), "node 0 has the writes");
 
         simulator.kill(0);
         simulator.run_for(30 * SECOND_US);

@@ -1,15 +1,15 @@
 //! Exchanges that stand in for links, and forwarders that are replaced.
 //!
-//! News travels down a tree on kept connections, called *links*. A *forwarder* is a peer that
-//! passes our news on to a part of the tree; a *leaf* passes nothing on. The node under test has
+//! Pushes travels down a tree on kept connections, called *links*. A *forwarder* is a peer that
+//! passes our pushes on to a part of the tree; a *leaf* passes nothing on. The node under test has
 //! the address 0, so its forwarders are at the powers of two.
 
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL_MS, store};
-use gossip_sidecar::news::Batch;
+use gossip_sidecar::push::Batch;
 use gossip_sidecar::{
-    Action, Event, ExchangeKind, NewsAgreement, Outcome, Store, Summary, Waiting,
+    Action, Event, ExchangeKind, Outcome, PushAgreement, Store, Summary, Waiting,
 };
 
 /// A pod that writes, and whose only links are those that a test gives it.
@@ -37,7 +37,7 @@ impl Writer {
     }
 
     /// A pod with links to its forwarders 16, 8, 4 and 2 and to its leaf 1, which have had all
-    /// news.
+    /// pushes.
     fn with_links() -> Self {
         let mut writer = Self::with_peers(31);
         writer.write();
@@ -50,13 +50,13 @@ impl Writer {
         let _ = self.store.put("key", Vec::new(), None, WALL_MS);
     }
 
-    /// Sends news on the links that exist, and asks the scheduler what to do.
+    /// Sends pushes on the links that exist, and asks the scheduler what to do.
     fn step(&mut self) -> Action {
         self.pod.update_members();
         let now_ms = self.pod.now_ms;
         let outbox = &mut self.pod.outbox;
 
-        for peer in outbox.poll_peers_with_news(&self.store, now_ms) {
+        for peer in outbox.poll_peers_to_push_to(&self.store, now_ms) {
             if self.links.contains(&to_number(peer)) {
                 outbox.write_batch(peer, &self.store, now_ms, &mut Batch::default());
             } else {
@@ -90,10 +90,10 @@ impl Writer {
     /// An exchange succeeds, and its connection becomes a link.
     fn succeeds(&mut self, peer: u32) {
         self.links.push(peer);
-        self.pod.succeeds_with(peer, taking_news());
+        self.pod.succeeds_with(peer, taking_pushes());
     }
 
-    /// These peers acknowledge all news so far.
+    /// These peers acknowledge all pushes so far.
     fn acknowledge(&mut self, peers: &[u32]) {
         let end = self.store.recent_updates.end();
         for &peer in peers {
@@ -101,17 +101,17 @@ impl Writer {
         }
     }
 
-    fn sends_news_to(&self, peer: u32) -> bool {
+    fn pushes_to(&self, peer: u32) -> bool {
         self.pod.outbox.has_branch(to_address(peer))
     }
 }
 
-fn taking_news() -> Summary {
-    Summary { news: NewsAgreement::Agreed, ..Summary::default() }
+fn taking_pushes() -> Summary {
+    Summary { push: PushAgreement::Agreed, ..Summary::default() }
 }
 
 fn of_older_release() -> Summary {
-    Summary { news: NewsAgreement::Declined, ..Summary::default() }
+    Summary { push: PushAgreement::Declined, ..Summary::default() }
 }
 
 #[test]
@@ -180,11 +180,11 @@ fn a_forwarder_that_does_not_answer_within_50_ms_is_replaced_until_an_exchange_s
 
     assert_eq!(writer.step(), Action::WaitUntil(51));
     assert_eq!(writer.calls_at(51), [17, 16]);
-    assert!(writer.sends_news_to(17) && !writer.sends_news_to(16));
+    assert!(writer.pushes_to(17) && !writer.pushes_to(16));
 
     writer.succeeds(16);
     writer.calls_at(52);
-    assert!(writer.sends_news_to(16) && !writer.sends_news_to(17));
+    assert!(writer.pushes_to(16) && !writer.pushes_to(17));
 }
 
 #[test]
@@ -213,7 +213,7 @@ fn a_peer_that_fails_or_is_full_or_of_an_older_release_is_no_forwarder() {
     let ends: [fn(&mut Writer); 3] = [
         |writer| writer.pod.fails(16),
         |writer| writer.pod.succeeds_with(16, of_older_release()),
-        |writer| writer.pod.succeeds_with(16, Summary { peer_is_full: true, ..taking_news() }),
+        |writer| writer.pod.succeeds_with(16, Summary { peer_is_full: true, ..taking_pushes() }),
     ];
 
     for end in ends {
@@ -237,11 +237,11 @@ fn a_leaf_that_has_failed_is_tried_after_its_back_off_three_times_in_all() {
         writer.pod.fails(1);
     }
 
-    assert!(writer.pod.outbox.poll_peers_with_news(&writer.store, 3_001).is_empty());
+    assert!(writer.pod.outbox.poll_peers_to_push_to(&writer.store, 3_001).is_empty());
 }
 
 #[test]
-fn a_busy_leaf_is_tried_until_it_has_the_news() {
+fn a_busy_leaf_is_tried_until_it_has_the_push() {
     let mut writer = Writer::with_undelivered_write(1);
 
     for now_ms in (1..200).step_by(20) {
@@ -265,20 +265,20 @@ fn a_new_connection_gets_one_more_exchange_to_become_a_link() {
 }
 
 #[test]
-fn a_process_with_two_addresses_gets_news_at_one_that_responds() {
+fn a_process_with_two_addresses_gets_push_at_one_that_responds() {
     let mut writer = Writer::with_peers(2);
-    let same_process = Summary { peer: Some(77), ..taking_news() };
+    let same_process = Summary { peer: Some(77), ..taking_pushes() };
     for peer in [1, 2] {
         writer.pod.succeeds_with(peer, same_process);
     }
 
     writer.step();
-    assert!(writer.sends_news_to(1) && !writer.sends_news_to(2));
+    assert!(writer.pushes_to(1) && !writer.pushes_to(2));
 
     writer.pod.fails(1);
 
     writer.step();
-    assert!(writer.sends_news_to(2));
+    assert!(writer.pushes_to(2));
 }
 
 #[test]
@@ -316,9 +316,9 @@ fn other_exchanges_leave_room_for_deliveries() {
 }
 
 #[test]
-fn a_node_that_news_has_missed_has_one_round_early() {
+fn a_node_that_push_has_missed_has_one_round_early() {
     let mut writer = Writer::with_links();
-    writer.pod.handle(Event::MissedNews);
+    writer.pod.handle(Event::MissedPush);
     assert_eq!(writer.step(), Action::WaitUntil(100));
 
     writer.pod.now_ms = 100;

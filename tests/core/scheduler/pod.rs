@@ -3,10 +3,10 @@
 use super::{HOUR_MS, KNEW_IT, OWN};
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use fastrand::Rng;
-use gossip_sidecar::news::Outbox;
+use gossip_sidecar::push::Outbox;
 use gossip_sidecar::{
-    Action, Completeness, Discovery, Environment, Event, Failure, Members, NameKind, NewsAgreement,
-    Outcome, Question, Resolution, Scheduler, Summary, Waiting,
+    Action, Completeness, Discovery, Environment, Event, Failure, Members, NameKind, Outcome,
+    PushAgreement, Question, Resolution, Scheduler, Summary, Waiting,
 };
 
 pub struct Pod {
@@ -103,7 +103,7 @@ impl Pod {
 
         if outcome.is_success() {
             let summary =
-                Summary { peer: Some(address), news: NewsAgreement::Agreed, ..Summary::default() };
+                Summary { peer: Some(address), push: PushAgreement::Agreed, ..Summary::default() };
             self.members.record_exchange(Some(to_address(address)), &summary, now_ms);
         }
         self.handle(Event::Ended(to_address(address), Ok(outcome)));

@@ -2,7 +2,7 @@
 
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, idle_pod, open_next, peers, sorted};
-use gossip_sidecar::{NewsAgreement, Outcome, Summary, Waiting};
+use gossip_sidecar::{Outcome, PushAgreement, Summary, Waiting};
 
 fn everyone(count: u32) -> Vec<u32> {
     (1..=count).collect()
@@ -102,7 +102,7 @@ fn a_later_write_has_everyone_called_at_once_unless_their_calls_have_covered_it(
     for (peer, revision) in [(quick, 1), (slow, 2)] {
         pod.succeeds_with(
             peer,
-            Summary { revision, news: NewsAgreement::Agreed, ..Summary::default() },
+            Summary { revision, push: PushAgreement::Agreed, ..Summary::default() },
         );
     }
     assert_eq!(peers(&calls_at(&mut pod, 51, |_| KNEW_IT)), [quick]);

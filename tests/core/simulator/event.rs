@@ -26,9 +26,9 @@ pub(super) enum Event {
     Broken { id: u64, side: Side },
     /// A responder records an exchange that has ended.
     Record(Box<Answered>),
-    /// A batch of news arrives.
-    News(Box<Parcel>),
-    /// Something comes back on a link on which a node has sent news.
+    /// A batch of pushes arrives.
+    Push(Box<Parcel>),
+    /// Something comes back on a link on which a node has sent pushes.
     Answer { node: usize, link: u64, answer: LinkAnswer },
     /// A node restarts with an empty store.
     Start { node: usize },
@@ -51,7 +51,7 @@ impl Event {
     pub fn trace(&self, trace: &mut impl Hasher) {
         match self {
             Self::Arrive { bytes, .. } => trace.write(bytes),
-            Self::News(parcel) => trace.write(&parcel.bytes),
+            Self::Push(parcel) => trace.write(&parcel.bytes),
             _ => {}
         }
 
@@ -76,7 +76,7 @@ impl Event {
             Self::Trouble => (12, [0, 0]),
             Self::Heal => (13, [0, 0]),
             Self::Follow { follower } => (14, [follower as u64, 0]),
-            Self::News(ref parcel) => (15, [parcel.link, parcel.to as u64]),
+            Self::Push(ref parcel) => (15, [parcel.link, parcel.to as u64]),
             Self::Answer { link, answer: LinkAnswer::Ack { index }, .. } => (16, [link, index]),
             Self::Answer { link, answer: LinkAnswer::Reset, .. } => (16, [link, 0]),
         };
@@ -115,10 +115,10 @@ impl PartialEq for Scheduled {
 
 impl Eq for Scheduled {}
 
-/// What comes back to the sender of news.
+/// What comes back to the sender of pushes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum LinkAnswer {
-    /// The receiver has read the news up to this index in the sender's list of recent updates.
+    /// The receiver has read the pushes up to this index in the sender's list of recent updates.
     Ack { index: u64 },
     /// The link has ended.
     Reset,

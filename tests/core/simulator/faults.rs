@@ -183,7 +183,7 @@ impl Simulator {
         match *event {
             Event::Wake { node, .. } | Event::LookUp { node, .. } => Some(node),
             Event::Record(ref answered) => Some(answered.node),
-            Event::News(ref parcel) => Some(parcel.to),
+            Event::Push(ref parcel) => Some(parcel.to),
             Event::Arrive { id, to: side, .. } | Event::Broken { id, side } => {
                 self.node_of(id, side)
             }

@@ -36,7 +36,7 @@ impl Simulator {
             // The initiator's sign that it keeps expiry marks.
             Message::Keeps(0) => None,
             Message::Peers(_) => None,
-            Message::Extension(Extension::News(_) | Extension::Name(_)) => Some(message),
+            Message::Extension(Extension::Push(_) | Extension::Name(_)) => Some(message),
             Message::Extension(_) => None,
             Message::Record(entry) => Some(Message::Record(without_attributes(&entry))),
             _ => Some(message),

@@ -1,6 +1,6 @@
-//! News on the simulated connections: sending it, losing it on the way, and reading it.
+//! Pushes on the simulated connections: sending it, losing it on the way, and reading it.
 //!
-//! A *link* is a kept connection that may carry news. The core's gossip loop and [`NewsReader`]
+//! A *link* is a kept connection that may carry pushes. The core's gossip loop and [`PushReader`]
 //! run here as they do in the sidecar; this file stands in for the sockets.
 
 use super::connections::Fate;
@@ -8,9 +8,9 @@ use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, node_at};
-use gossip_sidecar::news::{Batch, NewsReader};
+use gossip_sidecar::push::{Batch, PushReader};
 use gossip_sidecar::{
-    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, NewsSupport, Now, Question,
+    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, Now, PushSupport, Question,
     SMALL_SEGMENT_BYTES, Store, Summary,
 };
 use std::net::SocketAddr;
@@ -70,7 +70,7 @@ impl GossipHost for Host<'_> {
         let resumed_us = process.resumed_us;
         let Some(kept) = process.kept_to(peer, self.simulator.now_us) else { return false };
 
-        kept.news == NewsSupport::Agreed && kept.opened_us >= resumed_us
+        kept.push == PushSupport::Agreed && kept.opened_us >= resumed_us
     }
 
     /// A simulated link always has room.
@@ -91,7 +91,7 @@ impl GossipHost for Host<'_> {
     }
 }
 
-/// What the network does with news.
+/// What the network does with pushes.
 impl Simulator {
     fn transmit(&mut self, from: usize, peer: SocketAddr, batch: &Batch) {
         let to = node_at(peer);
@@ -108,7 +108,7 @@ impl Simulator {
         let kept = self.nodes[from].kept_to(peer, now_us).expect("there is a link");
         kept.used_us = now_us;
         if kept.fate != Fate::Open {
-            self.counters.news_lost += 1;
+            self.counters.pushes_lost += 1;
             return;
         }
         kept.fate = fate;
@@ -119,10 +119,10 @@ impl Simulator {
         let incarnation = kept.incarnation;
         let opened_us = kept.opened_us;
         let parcel = Parcel { from, sender, link, to, incarnation, opened_us, bytes };
-        self.schedule(after_us, Event::News(Box::new(parcel)));
+        self.schedule(after_us, Event::Push(Box::new(parcel)));
 
         if fate != Fate::Open {
-            self.counters.news_lost += 1;
+            self.counters.pushes_lost += 1;
             // The sender's kernel gives up on the connection after a while.
             self.schedule(
                 BYTE_TIMEOUT_US,
@@ -132,11 +132,11 @@ impl Simulator {
     }
 
     fn count_batch(&mut self, from: usize, to: usize, batch: &Batch) {
-        self.counters.records_as_news += batch.records;
+        self.counters.pushed_records += batch.records;
         self.counters.bytes += batch.bytes.len() as u64;
         self.counters.messages += 1;
         if self.is_in_upper_half(from) != self.is_in_upper_half(to) {
-            self.counters.news_between_halves += 1;
+            self.counters.pushes_between_halves += 1;
         }
     }
 
@@ -179,21 +179,21 @@ impl Simulator {
     }
 }
 
-/// What the receiver does with news.
+/// What the receiver does with pushes.
 impl Simulator {
     /// A batch arrives, or the part of it that was not lost.
-    pub(super) fn read_news(&mut self, parcel: &Parcel) {
+    pub(super) fn read_pushes(&mut self, parcel: &Parcel) {
         let node = parcel.to;
         let process = &self.nodes[node];
         if !process.is_up {
-            self.counters.news_lost += 1;
+            self.counters.pushes_lost += 1;
             return;
         }
 
         let has_restarted = process.incarnation != parcel.incarnation;
         let was_halted = parcel.opened_us < process.resumed_us;
         if has_restarted || was_halted {
-            self.counters.news_lost += 1;
+            self.counters.pushes_lost += 1;
             self.reset_link(parcel);
             return;
         }
@@ -203,14 +203,14 @@ impl Simulator {
         if has_to_pass_on {
             self.run_beside_gossip(node, |gossip, host| gossip.pass_on(host));
         }
-        self.note_news(node);
+        self.note_push(node);
     }
 
     /// Merges the records and answers the sender. Returns whether any are to be passed on.
     fn merge_parcel(&mut self, parcel: &Parcel) -> bool {
         let node = parcel.to;
-        let identity = self.identity_for_news(node);
-        let mut reader = NewsReader::new(parcel.sender);
+        let identity = self.identity_for_push(node);
+        let mut reader = PushReader::new(parcel.sender);
         let mut summary = Summary::default();
         let mut has_to_pass_on = false;
 
@@ -229,7 +229,7 @@ impl Simulator {
                 Ok(Some(Message::Ack(index))) => self.answer_ack(parcel, index),
                 Ok(Some(other)) => panic!("node {node} answers news with {other:?}"),
                 Err(_) => {
-                    self.counters.news_refused += 1;
+                    self.counters.pushes_refused += 1;
                     self.reset_link(parcel);
                     break;
                 }

@@ -1,4 +1,4 @@
-//! Checks on what a node makes of each record that reaches it, in an exchange, as news or
+//! Checks on what a node makes of each record that reaches it, in an exchange, by push or
 //! from the files of another node.
 
 use super::Simulator;

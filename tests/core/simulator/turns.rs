@@ -6,7 +6,7 @@ use super::node::Notice;
 use super::session::Side;
 use super::{Event, Simulator, node_at};
 use gossip_sidecar::{
-    Exchange, Fresh, Message, NewsAgreement, NewsSupport, Next, Outcome, Placement, Refusal, Step,
+    Exchange, Fresh, Message, Next, Outcome, Placement, PushAgreement, PushSupport, Refusal, Step,
     Summary, answer_about_peers,
 };
 use std::net::SocketAddr;
@@ -112,7 +112,7 @@ impl Simulator {
         self.forward_notices(node, summary);
 
         let inbox = &self.nodes[node].inbox;
-        let has_urgent_notice = inbox.iter().any(|notice| !matches!(notice, Notice::News));
+        let has_urgent_notice = inbox.iter().any(|notice| !matches!(notice, Notice::Push));
         if has_learned_address || concerns_scheduler || has_urgent_notice {
             self.run_gossip(node);
         }
@@ -217,8 +217,8 @@ impl Simulator {
         let mut connection = self.sessions[&id].connection;
         connection.version = summary.next_protocol_version.min(self.latest_version(node));
         connection.marks_told[Side::Initiator as usize] = summary.marks_told;
-        if summary.news == NewsAgreement::Agreed {
-            connection.news = NewsSupport::Agreed;
+        if summary.push == PushAgreement::Agreed {
+            connection.push = PushSupport::Agreed;
         }
         self.keep_connection(node, connection);
         self.close(id, Side::Initiator);

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 const DNS_LAG: Duration = Duration::from_secs(3);
 
 /// A value of this many bytes reaches a peer only in an exchange.
-const TOO_LARGE_FOR_NEWS: usize = 16 * 1024;
+const TOO_LARGE_FOR_PUSH: usize = 16 * 1024;
 
 /// So many that a node has not tried them all when it drains.
 const BLACK_HOLES: usize = 992;
@@ -142,10 +142,10 @@ fn stranded(run: &mut Run) -> Result<Proof, Unfinished> {
     run.disturbed(|run| {
         run.cluster.connect_only(|from, to| from != index && to != index);
 
-        // News could outlive the process: the kernel goes on sending what its sockets hold.
+        // Pushes could outlive the process: the kernel goes on sending what its sockets hold.
         for kind in [Kind::Put, Kind::PutHeld(1)] {
             let key = clients.unique_key("stranded");
-            let value = format!("{key:.<TOO_LARGE_FOR_NEWS$}");
+            let value = format!("{key:.<TOO_LARGE_FOR_PUSH$}");
             let outcome = clients.write(&run.cluster.nodes[index].target, kind, &key, &value);
             ensure(!matches!(outcome, Outcome::Refused(_)), || format!("{kind:?}: {outcome:?}"))?;
         }

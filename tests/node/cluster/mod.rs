@@ -1,7 +1,7 @@
 //! Clusters of real nodes: what they agree on, and what they survive.
 
 mod convergence;
-pub mod news;
+pub mod push;
 mod conflicts;
 mod newcomers;
 mod load_balancer;

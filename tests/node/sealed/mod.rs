@@ -6,7 +6,7 @@
 
 mod capture;
 mod hostile;
-mod news;
+mod push;
 mod on_path;
 mod settings;
 mod strangers;

@@ -21,7 +21,7 @@ marks "an outdated tombstone raises none" store/map.rs 'self.proof.marks.raise(e
 marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
 marks "an ephemeral tombstone comes without them" exchange/mod.rs 'if marks.must_precede(entry) &&' 'if false &&'
 marks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.marks.must_precede(entry)' ' && (store.live() < usize::MAX)'
-news "an ephemeral tombstone is news without its marks" news/outbox.rs ' || store.proof.marks.must_precede(entry)' ''
+news "an ephemeral tombstone is pushes without its marks" push/outbox.rs ' || store.proof.marks.must_precede(entry)' ''
 marks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
 marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS

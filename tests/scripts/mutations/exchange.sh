@@ -111,7 +111,7 @@ mutation "an update of the initiator explains nothing" src/core/exchange/compari
     'Item { hash, version }.fingerprint();' 'Item { hash, version }.fingerprint() & 0;' --test core_tests exchange::recent_updates
 mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/comparison.rs \
     'if may_send_unasked =>' 'if may_send_unasked || true =>' --test core_tests exchange::
-mutation "an isolated node tells its news whole" src/core/exchange/kind.rs \
+mutation "an isolated node tells its pushes whole" src/core/exchange/kind.rs \
     'let may_send_whole = !identity.is_isolated &&' 'let may_send_whole =' --test core_tests exchange::
 mutation "a shard is checked by the digest that the store has" src/core/exchange/comparison.rs \
     'xor: item.salted_fingerprint(salt)' 'xor: (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys

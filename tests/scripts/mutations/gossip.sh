@@ -177,7 +177,7 @@ mutation "what a busy peer has left is forgotten until the next round" src/core/
 mutation "a peer that always has more is asked for ever" src/core/gossip/scheduler.rs \
     'member.futile_calls <= MAX_FUTILE_CALLS' 'true' --test core_tests scheduler::pacing
 mutation "a large map is fetched by rounds" src/core/gossip/scheduler.rs \
-    'if was_news { 0 }' 'if was_news && false { 0 }' --test core_tests scheduler::pacing
+    'if was_push { 0 }' 'if was_push && false { 0 }' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
     'Event::Refused(_) => members.discovery.hurry(now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
 mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
@@ -189,11 +189,11 @@ mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \
     'ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'ttl_ms' --test core_tests scenarios::rest
 news "a slow forwarder stays" gossip/member.rs ' && !self.is_slow' ''
-news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_news && self.is_in_order' 'self.has_news && self.is_in_order && false'
+news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_pending_push && self.is_in_order' 'self.has_pending_push && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
 returning "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
-mutation "return: news during a drain is saved unconfirmed" src/core/gossip/drain.rs \
+mutation "return: pushes during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences

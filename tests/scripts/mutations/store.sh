@@ -122,7 +122,7 @@ mutation "a write while draining is not handed over" src/core/store/map.rs \
 mutation "a clock that is set back makes a write look old" src/core/store/clock.rs \
     'self.last = self.last.max(time_at(ms));' 'let _ = ms;' --test core_tests exchange::isolation
 promise "nodes take writes until their drain ends" src/core/store/map.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
-mutation "news is told to whoever is known to have it" src/core/store/recent_updates.rs \
+mutation "pushes are told to whoever is known to have it" src/core/store/recent_updates.rs \
     'update.revision > known.revision' 'update.revision > known.revision.min(0)' --test core_tests exchange::recent_updates
 mutation "a peer is told what has come from it" src/core/store/recent_updates.rs \
     'update.from = Some(node);' 'update.from = Some(node).filter(|_| false);' --test core_tests store::recent_updates
@@ -155,7 +155,7 @@ everywhere "a value expires without a change" src/core/store/changes.rs \
     '=> ChangeKind::Expired,' '=> return,'
 feed "a deletion from another node is no change" src/core/store/changes.rs \
     'if was_gone && new.is_tombstone() {' 'if new.is_tombstone() && old.is_none_or(|old| old.version != new.version) {'
-news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'number < self.dropped_news_before' 'number == u64::MAX'
+news "a peer that falls behind goes unnoticed" store/recent_updates.rs 'number < self.dropped_push_before' 'number == u64::MAX'
 news "a lag is compared key by key" store/recent_updates.rs 'undone == difference' 'undone == difference && false'
 absence "an offline node purges its deletions" store/expiry.rs 'ms.saturating_add(half_ttl_ms) <= uptime_ms' 'false && ms.saturating_add(half_ttl_ms) < uptime_ms'
 absence "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&'

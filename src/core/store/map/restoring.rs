@@ -78,7 +78,7 @@ impl Store {
     /// Ends a restore, and moves the clock past the `newest` restored version. The writer's clock
     /// stands in for our wall clock, which may still show 1970 after a reboot.
     pub(crate) fn finish_restore(&mut self, writer_clock_ms: u64, newest: Option<Version>) {
-        // What came from disk is neither news for peers nor a change to save.
+        // What came from disk is neither pushes for peers nor a change to save.
         self.recent_updates = RecentUpdates::default();
         self.proof.mark_saved();
 

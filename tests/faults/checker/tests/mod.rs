@@ -326,7 +326,7 @@ fn watched(response: Option<&str>, version: &str) -> Story {
 }
 
 #[test]
-fn a_blocking_query_without_news_lasts_its_full_time() {
+fn a_blocking_query_without_a_change_lasts_its_full_time() {
     let unchanged_after = |time| watched(None, "1-0").outcome(Outcome::Unchanged).lasting(time);
 
     assert_eq!(unchanged_after(FULL_WAIT).findings(), GOOD);
@@ -334,16 +334,16 @@ fn a_blocking_query_without_news_lasts_its_full_time() {
 }
 
 #[test]
-fn a_blocking_query_returns_only_news() {
+fn a_blocking_query_returns_only_changes() {
     let replaced = story().put(0, "a").version("1-0").put(0, "b").version("2-0");
-    let news = replaced.request(0, Kind::Watch, Some("b")).knowing("1-0").version("2-0");
+    let change = replaced.request(0, Kind::Watch, Some("b")).knowing("1-0").version("2-0");
 
-    assert_eq!(news.findings(), GOOD);
+    assert_eq!(change.findings(), GOOD);
     assert_eq!(watched(Some("a"), "1-0").findings(), broken(Broken::Wait), "it was known");
 }
 
 #[test]
-fn a_blocking_query_returns_as_soon_as_its_process_has_news() {
+fn a_blocking_query_returns_as_soon_as_its_process_has_a_change() {
     // The query lasts its full time, although "b" is written at this node just after it began.
     let with_early_write = |watch: Story, node| {
         let began = watch.time;

@@ -1,6 +1,6 @@
-//! News between the exchanges of a connection, from a peer that the test plays.
+//! Pushes between the exchanges of a connection, from a peer that the test plays.
 //!
-//! *News* are records that are pushed outside an exchange. Both sides agree on it with `?news` in
+//! *Pushes* are records that are pushed outside an exchange. Both sides agree on it with `?news` in
 //! an exchange, which makes their connection a *link*. `ack N` asks for the same line as a receipt,
 //! and `pass N` makes the receiver a *head*, which passes the following records on to other nodes.
 
@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// A first turn in version 2 of the protocol, which has news.
+/// A first turn in version 2 of the protocol, which has pushes.
 fn first_turn(lines: &str) -> String {
     hello("default", "00000007").replace("hello 1", "hello 2") + lines + "\n"
 }
@@ -31,7 +31,7 @@ fn say(mut stream: &TcpStream, text: &str, last: &str) -> String {
     reply
 }
 
-/// A connection on which the node has agreed to take news.
+/// A connection on which the node has agreed to take pushes.
 fn link(node: &Node) -> TcpStream {
     let stream = connect(node);
     assert!(say(&stream, &first_turn("?news 0\n"), "done").contains("?news 0\n"));
@@ -43,8 +43,8 @@ fn only_an_ack_is_answered_and_an_exchange_may_follow_in_the_same_packet() {
     let node = node();
     let stream = link(&node);
 
-    let news = record("a") + "pass 20\n" + &record("b") + "ack 7\n";
-    assert_eq!(say(&stream, &news, "ack"), "ack 7\n");
+    let push = record("a") + "pass 20\n" + &record("b") + "ack 7\n";
+    assert_eq!(say(&stream, &push, "ack"), "ack 7\n");
     assert_eq!(["a", "b"].map(|key| node.read(key)), ["v", "v"]);
 
     let reply = say(&stream, &(record("c") + &first_turn("")), "done");
@@ -54,7 +54,7 @@ fn only_an_ack_is_answered_and_an_exchange_may_follow_in_the_same_packet() {
 }
 
 #[test]
-fn news_is_refused_until_an_exchange_has_agreed_on_it() {
+fn push_is_refused_until_an_exchange_has_agreed_on_it() {
     let node = node();
     let plain = connect(&node);
     assert!(!say(&plain, &first_turn(""), "done").contains("?news"));
@@ -66,7 +66,7 @@ fn news_is_refused_until_an_exchange_has_agreed_on_it() {
 }
 
 #[test]
-fn a_line_that_is_no_news_ends_the_link_and_the_records_before_it_stay() {
+fn a_line_that_is_no_push_ends_the_link_and_the_records_before_it_stay() {
     let node = node();
     for (count, line) in (1..).zip(["want\n", "pass 256\n", "\n", "put 1\n"]) {
         let key = format!("key-{count}");
@@ -79,7 +79,7 @@ fn a_line_that_is_no_news_ends_the_link_and_the_records_before_it_stay() {
 }
 
 #[test]
-fn news_that_waited_for_a_halted_process_is_not_merged() {
+fn push_that_waited_for_a_halted_process_is_not_merged() {
     let node = node();
     let mut stream = link(&node);
 
@@ -100,8 +100,8 @@ fn a_full_node_refuses_records_and_as_a_head_ends_the_link() {
     let mut stream = link(&node);
     assert_eq!(say(&stream, &(record("a") + "ack 1\n"), "ack"), "ack 1\n");
 
-    let news = "pass 20\n".to_owned() + &record("b") + "ack 2\n";
-    stream.write_all(news.as_bytes()).expect("the node reads");
+    let push = "pass 20\n".to_owned() + &record("b") + "ack 2\n";
+    stream.write_all(push.as_bytes()).expect("the node reads");
     assert!(matches!(stream.read(&mut [0]), Ok(0)));
     assert_eq!((node.count("nRecordsRefused"), node.count("keys")), (2, 0));
 }

@@ -10,13 +10,13 @@
 //! such exchanges with the levels of the tree below it.
 
 use super::tree::Branch;
-use crate::core::exchange::{FULL_PIECE_BYTES, NewsAgreement, SMALL_SEGMENT_BYTES};
+use crate::core::exchange::{FULL_PIECE_BYTES, PushAgreement, SMALL_SEGMENT_BYTES};
 use crate::core::store::Store;
 use crate::core::wire::{Message, write_record};
 use std::net::SocketAddr;
 
 /// A longer record goes by an exchange, where it waits for memory and behind the small records.
-pub const MAX_NEWS_RECORD_BYTES: usize = FULL_PIECE_BYTES - 1024;
+pub const MAX_PUSH_RECORD_BYTES: usize = FULL_PIECE_BYTES - 1024;
 
 /// Room for the `pass` and `ack` lines of a batch, and for the first line of one more record.
 const LINES_BYTES: usize = 192;
@@ -32,18 +32,18 @@ const MAX_UNACKNOWLEDGED_BYTES: usize = SMALL_SEGMENT_BYTES - SEGMENT_OVERHEAD_B
 /// batches, nothing else would reveal a broken link.
 const CHECK_AFTER_MS: u64 = 3_000;
 
-/// The exchanges that it takes to open a link: one to agree on protocol 2, one to agree on news.
+/// The exchanges that it takes to open a link: one to agree on protocol 2, one to agree on pushes.
 const EXCHANGES_FOR_LINK: u8 = 2;
 
-/// A forwarder that has accepted neither news nor a repair in this many exchanges never will. That
+/// A forwarder that has accepted neither pushes nor a repair in this many exchanges never will. That
 /// happens behind a load balancer.
 const MAX_FUTILE_EXCHANGES: u8 = 2 * EXCHANGES_FOR_LINK;
 
-/// How far each peer has been sent the news.
+/// How far each peer has been sent the pushes.
 pub struct Outbox {
     /// One for each branch of the tree, the highest level first.
     cursors: Vec<Cursor>,
-    /// The end of the list of updates, as of the last [`Outbox::poll_peers_with_news`].
+    /// The end of the list of updates, as of the last [`Outbox::poll_peers_to_push_to`].
     end: u64,
     is_enabled: bool,
 }
@@ -53,9 +53,9 @@ pub struct Outbox {
 pub struct Batch {
     pub bytes: Vec<u8>,
     pub records: u64,
-    /// Whether further news is waiting for the peer.
+    /// Whether further pushes are waiting for the peer.
     pub has_more: bool,
-    /// The store's revision, if this batch leaves no news behind for the peer; else 0.
+    /// The store's revision, if this batch leaves no pushes behind for the peer; else 0.
     pub revision: u64,
 }
 
@@ -72,7 +72,7 @@ pub enum Delivery {
     GivenUp,
 }
 
-/// The state of our news for one peer.
+/// The state of our pushes for one peer.
 struct Cursor {
     branch: Branch,
     /// The index of the next update to send.
@@ -83,12 +83,12 @@ struct Cursor {
     last_batch: Option<Unconfirmed>,
     /// The latest unanswered `ack`, and since when we have been waiting for any answer.
     last_ack: Option<Unconfirmed>,
-    /// Whether the peer lacks news that no link can carry, and the scheduler has yet to learn that.
+    /// Whether the peer lacks pushes that no link can carry, and the scheduler has yet to learn that.
     needs_exchange: bool,
     /// Whether the next exchange is a repair.
     needs_repair: bool,
     exchange: Option<OpenExchange>,
-    /// Exchanges since the peer last acknowledged news or took over a repair.
+    /// Exchanges since the peer last acknowledged pushes or took over a repair.
     futile_exchanges: u8,
 }
 
@@ -104,8 +104,8 @@ struct Unconfirmed {
 struct OpenExchange {
     /// The end of the list of updates.
     end: u64,
-    /// Whether news was waiting for a link.
-    had_news: bool,
+    /// Whether pushes were waiting for a link.
+    had_pending_push: bool,
     is_repair: bool,
 }
 
@@ -118,14 +118,14 @@ impl Default for Outbox {
 // Sending on links.
 impl Outbox {
     /// Brings the cursors up to date with the store, and returns the peers that are due a batch.
-    pub fn poll_peers_with_news(&mut self, store: &Store, now_ms: u64) -> Vec<SocketAddr> {
+    pub fn poll_peers_to_push_to(&mut self, store: &Store, now_ms: u64) -> Vec<SocketAddr> {
         self.end = store.recent_updates.end();
 
         let mut peers = Vec::new();
         for cursor in &mut self.cursors {
-            cursor.skip_to_next_news(store);
-            let has_news = cursor.sent < self.end;
-            if has_news || cursor.is_check_due(now_ms) {
+            cursor.skip_to_next_push(store);
+            let has_pending_push = cursor.sent < self.end;
+            if has_pending_push || cursor.is_check_due(now_ms) {
                 peers.push(cursor.branch.peer);
             }
         }
@@ -184,7 +184,7 @@ impl Outbox {
 
 // Exchanges, which open links and stand in for them.
 impl Outbox {
-    /// Notes that there is news for the peer, and no link to it. That asks for an exchange to open
+    /// Notes that there is pushes for the peer, and no link to it. That asks for an exchange to open
     /// one, or for a repair if earlier exchanges have opened none.
     pub fn note_missing_link(&mut self, peer: SocketAddr) {
         let Some(cursor) = self.cursor(peer) else { return };
@@ -210,7 +210,7 @@ impl Outbox {
         self.cursors.iter().any(|cursor| cursor.needs_exchange)
     }
 
-    /// The peers that have been found, since the last call, to lack news that no link can carry.
+    /// The peers that have been found, since the last call, to lack pushes that no link can carry.
     pub fn take_unserved(&mut self) -> impl Iterator<Item = SocketAddr> + '_ {
         let take = |cursor: &mut Cursor| {
             std::mem::take(&mut cursor.needs_exchange).then_some(cursor.branch.peer)
@@ -226,14 +226,15 @@ impl Outbox {
         let height = if cursor.is_being_repaired() { cursor.branch.height } else { 0 };
 
         let is_repair = std::mem::take(&mut cursor.needs_repair);
-        cursor.exchange = Some(OpenExchange { end, had_news: cursor.sent < end, is_repair });
+        cursor.exchange =
+            Some(OpenExchange { end, had_pending_push: cursor.sent < end, is_repair });
         cursor.needs_exchange = false;
         height
     }
 
     /// Notes that an exchange takes over the link, and will skip the `ack` answers that are on
     /// their way. The exchange gives the peer whatever it has missed, but does not make a forwarder
-    /// pass that on. So a forwarder is sent its unacknowledged news again.
+    /// pass that on. So a forwarder is sent its unacknowledged pushes again.
     pub fn lend_link(&mut self, peer: SocketAddr) {
         match self.cursor(peer) {
             Some(cursor) if cursor.is_leaf() => cursor.last_ack = None,
@@ -247,19 +248,19 @@ impl Outbox {
         &mut self,
         peer: SocketAddr,
         delivery: Delivery,
-        news: NewsAgreement,
+        push: PushAgreement,
     ) {
         let Some(cursor) = self.cursor(peer) else { return };
         let Some(exchange) = cursor.exchange.take() else { return };
 
         // A forwarder passes on what an exchange has brought only if it has accepted a repair.
-        let has_accepted_repair = exchange.is_repair && news == NewsAgreement::Agreed;
+        let has_accepted_repair = exchange.is_repair && push == PushAgreement::Agreed;
         let serves_whole_level = cursor.is_leaf() || has_accepted_repair;
 
         match delivery {
             Delivery::Failed => cursor.rewind(),
             Delivery::Whole | Delivery::Partial if !serves_whole_level => {
-                if exchange.had_news || exchange.is_repair {
+                if exchange.had_pending_push || exchange.is_repair {
                     cursor.futile_exchanges = cursor.futile_exchanges.saturating_add(1);
                 }
             }
@@ -306,7 +307,7 @@ impl Outbox {
         self.cursors = cursors;
     }
 
-    /// A new branch takes over all the news that the old branches on its level have yet to deliver.
+    /// A new branch takes over all the pushes that the old branches on its level have yet to deliver.
     fn new_cursor(&self, branch: Branch) -> Cursor {
         let on_level = || self.cursors.iter().filter(|old| old.branch.level == branch.level);
         let delivered = on_level().map(|old| old.delivered).min().unwrap_or(self.end);
@@ -338,9 +339,9 @@ impl Outbox {
 
 impl Cursor {
     /// Moves to the next update that is meant for this peer, or else to the end of the list.
-    fn skip_to_next_news(&mut self, store: &Store) {
+    fn skip_to_next_push(&mut self, store: &Store) {
         let updates = &store.recent_updates;
-        if updates.has_dropped_news_since(self.sent) {
+        if updates.has_dropped_push_since(self.sent) {
             self.ask_for_repair();
             self.skip_to(updates.end());
         }
@@ -353,7 +354,7 @@ impl Cursor {
 
     fn write_batch(&mut self, store: &Store, now_ms: u64, out: &mut Batch) {
         let updates = &store.recent_updates;
-        if updates.has_dropped_news_since(self.sent) {
+        if updates.has_dropped_push_since(self.sent) {
             self.ask_for_repair();
         }
 
@@ -377,7 +378,7 @@ impl Cursor {
         let updates = &store.recent_updates;
         for (index, update) in updates.to_pass_on(self.sent, self.branch.level) {
             let Some(entry) = store.entry_stored_by(update) else { continue };
-            if entry.size() > MAX_NEWS_RECORD_BYTES || store.proof.marks.must_precede(entry) {
+            if entry.size() > MAX_PUSH_RECORD_BYTES || store.proof.marks.must_precede(entry) {
                 self.ask_for_repair();
                 continue;
             }

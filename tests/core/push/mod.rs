@@ -1,4 +1,4 @@
-//! News: the tree that it travels along, what a node sends, and what its receiver does.
+//! Pushes: the tree that it travels along, what a node sends, and what its receiver does.
 
 mod tree;
 mod batching;

@@ -1,7 +1,7 @@
 //! What a steady flow of writes costs.
 //!
-//! *News* are fresh writes that are pushed down a tree of nodes over open links, without an
-//! exchange. A *forwarder* is a node that passes news on to a subtree. The periodic *rounds* of
+//! *Pushes* are fresh writes that are pushed down a tree of nodes over open links, without an
+//! exchange. A *forwarder* is a node that passes pushes on to a subtree. The periodic *rounds* of
 //! exchanges repair whatever the tree has missed.
 
 use super::SECOND_US;
@@ -39,8 +39,8 @@ fn each_node_gets_each_write_once_and_calls_only_for_its_rounds() {
         let period = steady(Settings { nodes, writes_a_second, ..Settings::default() });
         let deliveries = period.count(|total| total.writes) * (nodes - 1) as f64;
 
-        let as_news = period.count(|total| total.records_as_news) / deliveries;
-        assert!((0.99..1.01).contains(&as_news), "{nodes} nodes: {as_news}");
+        let pushed = period.count(|total| total.pushed_records) / deliveries;
+        assert!((0.99..1.01).contains(&pushed), "{nodes} nodes: {pushed}");
         let in_all = period.count(|total| total.records) / deliveries;
         assert!(in_all < 1.1, "{nodes} nodes: {in_all}");
         let calls = period.count(|total| total.calls) / nodes as f64;
@@ -60,7 +60,7 @@ fn under_a_flood_few_records_are_sent_in_vain() {
 fn a_write_crosses_between_two_sites_once_and_most_rounds_stay_on_kept_connections() {
     let period = steady(Settings { nodes: 64, writes_a_second: 30.0, ..Settings::default() });
     let crossings =
-        period.count(|total| total.news_between_halves) / period.count(|total| total.writes);
+        period.count(|total| total.pushes_between_halves) / period.count(|total| total.writes);
     assert!((0.99..1.02).contains(&crossings), "{crossings}");
 
     let share = period.count(|total| total.connections) / period.count(|total| total.calls);
@@ -116,7 +116,7 @@ fn a_large_value_and_a_burst_beyond_the_list_go_down_the_tree_by_exchanges() {
     simulator.put(0, "large", &[b'x'; 20_000]);
     assert_eq!(holders_after(&mut simulator, "large", 30), 40);
 
-    // More writes than the list of recent updates holds, from which news is sent.
+    // More writes than the list of recent updates holds, from which pushes are sent.
     for index in 0..5_000 {
         simulator.put(0, &format!("key {index}"), b"");
         let pause_us = if index % 10 == 0 { 1 } else { 0 };
@@ -136,6 +136,6 @@ fn nodes_of_an_older_release_get_a_write_by_exchange_at_once() {
 
         simulator.put(0, "news", b"");
         assert_eq!(holders_after(&mut simulator, "news", within_ms), nodes);
-        assert!(simulator.counters.records_as_news > 0);
+        assert!(simulator.counters.pushed_records > 0);
     }
 }

@@ -1,13 +1,13 @@
 //! What is sent on a link, and when an exchange has to stand in.
 //!
-//! The sender has two peers: a *forwarder*, which passes news on to its levels up to 3, and a
+//! The sender has two peers: a *forwarder*, which passes pushes on to its levels up to 3, and a
 //! *leaf*, which passes nothing on.
 
 use super::messages;
 use crate::simulator::addresses::to_address;
 use crate::support::{WALL_MS, store, value, values};
-use gossip_sidecar::NewsAgreement::{self, Agreed, Declined};
-use gossip_sidecar::news::{Batch, Branch, Delivery, MAX_NEWS_RECORD_BYTES, Outbox};
+use gossip_sidecar::PushAgreement::{self, Agreed, Declined};
+use gossip_sidecar::push::{Batch, Branch, Delivery, MAX_PUSH_RECORD_BYTES, Outbox};
 use gossip_sidecar::{FULL_PIECE_BYTES, Message, Store, Version};
 use std::net::SocketAddr;
 
@@ -37,13 +37,13 @@ impl Sender {
         let _ = self.store.put(key, vec![b'x'; bytes], None, WALL_MS);
     }
 
-    fn peers_with_news(&mut self) -> Vec<SocketAddr> {
-        self.outbox.poll_peers_with_news(&self.store, self.now_ms)
+    fn peers_to_push_to(&mut self) -> Vec<SocketAddr> {
+        self.outbox.poll_peers_to_push_to(&self.store, self.now_ms)
     }
 
     /// The messages of the next batch. A record is shown by its key.
     fn batch(&mut self, peer: SocketAddr) -> Vec<String> {
-        self.peers_with_news();
+        self.peers_to_push_to();
         let mut batch = Batch::default();
         self.outbox.write_batch(peer, &self.store, self.now_ms, &mut batch);
         assert!(batch.bytes.len() <= FULL_PIECE_BYTES);
@@ -57,16 +57,16 @@ impl Sender {
 
     /// The peers that have come to need an exchange since the last call.
     fn newly_unserved(&mut self) -> Vec<SocketAddr> {
-        self.peers_with_news();
+        self.peers_to_push_to();
         self.outbox.take_unserved().collect()
     }
 
     /// Runs an exchange that ends as given. Returns the height that the peer was asked to repair.
-    fn exchange(&mut self, peer: SocketAddr, delivery: Delivery, news: NewsAgreement) -> u8 {
-        self.peers_with_news();
+    fn exchange(&mut self, peer: SocketAddr, delivery: Delivery, push: PushAgreement) -> u8 {
+        self.peers_to_push_to();
         let height = self.outbox.note_exchange_begun(peer);
         self.outbox.lend_link(peer);
-        self.outbox.note_exchange_ended(peer, delivery, news);
+        self.outbox.note_exchange_ended(peer, delivery, push);
         height
     }
 }
@@ -76,10 +76,10 @@ fn a_leaf_gets_the_bare_record_once_and_a_forwarder_is_asked_to_answer() {
     let mut sender = Sender::new();
     sender.put("a", 100);
 
-    assert_eq!(sender.peers_with_news(), [FORWARDER, LEAF]);
+    assert_eq!(sender.peers_to_push_to(), [FORWARDER, LEAF]);
     assert_eq!(sender.batch(LEAF), ["a"]);
     assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "a", "Ack(1)"]);
-    assert!(sender.peers_with_news().is_empty() && sender.newly_unserved().is_empty());
+    assert!(sender.peers_to_push_to().is_empty() && sender.newly_unserved().is_empty());
 
     assert_eq!(sender.outbox.unanswered().collect::<Vec<_>>(), [(FORWARDER, 0)]);
     sender.outbox.note_ack(FORWARDER, 1, 5);
@@ -102,7 +102,7 @@ fn a_leaf_is_asked_about_the_last_batch_after_3_s_of_silence() {
     sender.outbox.note_ack(LEAF, 2, 6_000);
     sender.outbox.note_lost_link(LEAF);
     assert_eq!(sender.outbox.next_check_at_ms(), None);
-    assert_eq!(sender.peers_with_news(), [FORWARDER]);
+    assert_eq!(sender.peers_to_push_to(), [FORWARDER]);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn a_long_burst_is_cut_into_batches_that_even_a_leaf_answers() {
     }
 
     let mut sent = Vec::new();
-    while sender.peers_with_news().contains(&LEAF) {
+    while sender.peers_to_push_to().contains(&LEAF) {
         let mut batch = sender.batch(LEAF);
         assert!(batch.pop().is_some_and(|last| last.starts_with("Ack")));
         sent.extend(batch);
@@ -138,16 +138,16 @@ fn a_record_is_passed_on_to_the_levels_up_to_its_height_and_no_other() {
     for (height, peers) in [(0, &[][..]), (1, &[LEAF]), (3, &[LEAF]), (4, &[FORWARDER, LEAF])] {
         let mut sender = Sender::new();
         let _ = sender.store.merge(value("a", Version::new(WALL_MS, 0, 7), b""), WALL_MS);
-        sender.store.recent_updates.mark_latest_as_news(height);
+        sender.store.recent_updates.queue_latest_for_push(height);
 
-        assert_eq!(sender.peers_with_news(), peers, "height {height}");
+        assert_eq!(sender.peers_to_push_to(), peers, "height {height}");
     }
 }
 
 #[test]
 fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
     let mut sender = Sender::new();
-    sender.put("a", MAX_NEWS_RECORD_BYTES);
+    sender.put("a", MAX_PUSH_RECORD_BYTES);
     sender.put("b", 1);
 
     assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "b", "Ack(2)"]);
@@ -155,7 +155,7 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
     assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
     assert!(sender.newly_unserved().is_empty());
 
-    sender.put("c", MAX_NEWS_RECORD_BYTES - 1);
+    sender.put("c", MAX_PUSH_RECORD_BYTES - 1);
     assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "c", "Ack(3)"]);
 }
 
@@ -183,7 +183,7 @@ fn a_peer_that_falls_off_the_list_is_repaired_and_the_others_do_not_notice() {
 
     assert_eq!(sender.newly_unserved(), [FORWARDER]);
     assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
-    assert!(sender.peers_with_news().is_empty());
+    assert!(sender.peers_to_push_to().is_empty());
 }
 
 #[test]
@@ -200,14 +200,14 @@ fn any_number_of_records_that_need_not_be_passed_on_causes_no_repair() {
 fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_forwarder() {
     let mut sender = Sender::new();
     sender.put("a", 1);
-    for peer in sender.peers_with_news() {
+    for peer in sender.peers_to_push_to() {
         sender.outbox.note_missing_link(peer);
     }
     assert_eq!(sender.newly_unserved(), [FORWARDER, LEAF]);
 
     assert_eq!(sender.exchange(LEAF, Delivery::Whole, Declined), 0);
     assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 0);
-    assert_eq!(sender.peers_with_news(), [FORWARDER]);
+    assert_eq!(sender.peers_to_push_to(), [FORWARDER]);
     assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "a", "Ack(1)"]);
 }
 
@@ -239,10 +239,10 @@ fn a_failed_exchange_is_repeated_until_the_peer_counts_as_dead() {
     sender.batch(LEAF);
 
     sender.exchange(LEAF, Delivery::Failed, Declined);
-    assert!(sender.peers_with_news().contains(&LEAF), "the link may have lost it");
+    assert!(sender.peers_to_push_to().contains(&LEAF), "the link may have lost it");
 
     sender.exchange(LEAF, Delivery::GivenUp, Declined);
-    assert!(!sender.peers_with_news().contains(&LEAF));
+    assert!(!sender.peers_to_push_to().contains(&LEAF));
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn a_forwarder_that_never_gets_a_link_is_asked_to_repair_and_then_given_up() {
 
     let mut attempts = Vec::new();
     for _ in 0..4 {
-        sender.peers_with_news();
+        sender.peers_to_push_to();
         sender.outbox.note_missing_link(FORWARDER);
         let height = sender.outbox.note_exchange_begun(FORWARDER);
         sender.outbox.note_exchange_ended(FORWARDER, Delivery::Whole, Declined);

@@ -1,6 +1,6 @@
-//! Writes that travel as *news*: pushed at once over *links*, the connections that nodes keep open
+//! Writes that travel as *pushes*: pushed at once over *links*, the connections that nodes keep open
 //! between exchanges. In a large group the writer tells only a few nodes, the *heads*, which pass
-//! the news on. The periodic rounds of exchanges are an hour apart here, so they cannot help.
+//! the pushes on. The periodic rounds of exchanges are an hour apart here, so they cannot help.
 
 use super::fill;
 use crate::support::{Cluster, Feed, Node, eventually, same};
@@ -60,7 +60,7 @@ fn a_write_travels_once_to_each_peer_wakes_its_waiters_and_is_timed() {
 }
 
 #[test]
-fn a_waiter_learns_of_the_expiry_of_a_value_that_came_as_news() {
+fn a_waiter_learns_of_the_expiry_of_a_value_that_came_as_push() {
     let cluster = linked_cluster(2);
     let mut feed = Feed::open(&cluster.nodes[1], "brief", None);
     let mut map = Default::default();

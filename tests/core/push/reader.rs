@@ -1,7 +1,7 @@
-//! What the receiver of news does with it.
+//! What the receiver of pushes does with it.
 
 use crate::support::{FRESH, WALL_MS, member, store, store_with, tombstone, value};
-use gossip_sidecar::news::NewsReader;
+use gossip_sidecar::push::PushReader;
 use gossip_sidecar::{
     Entry, Extension, Identity, Limits, Message, Refusal, Store, Summary, Version,
 };
@@ -25,7 +25,7 @@ fn read(
     identity: &Identity,
     messages: impl IntoIterator<Item = Message>,
 ) -> (Result<Vec<Message>, Refusal>, Summary) {
-    let mut reader = NewsReader::new(7);
+    let mut reader = PushReader::new(7);
     let mut summary = Summary::default();
 
     let receive = |message| {
@@ -108,7 +108,7 @@ fn lines_of_an_exchange_are_refused_and_unknown_extensions_skipped() {
         Message::End,
         Message::Draining,
         Message::Want(vec![1]),
-        Message::Extension(Extension::News(1)),
+        Message::Extension(Extension::Push(1)),
     ] {
         assert_eq!(read(&mut store(1), &member(), [message]).0, Err(Refusal::Grammar));
     }

@@ -1,9 +1,9 @@
-//! The broadcast tree along which news spreads: which peers a node pushes a write to, and which of
+//! The broadcast tree along which pushes spreads: which peers a node pushes a write to, and which of
 //! those peers forward it.
 //!
 //! Addresses are the leaves of a binary trie. A node sorts its peers into *levels*, like Kademlia's
 //! buckets: a peer's level is the position of the highest bit in which the two addresses differ.
-//! The node sends news to one *forwarder* on each level, which does the same for the levels below
+//! The node sends pushes to one *forwarder* on each level, which does the same for the levels below
 //! (as in El-Ansary et al., "Efficient Broadcast in Structured P2P Networks", 2003). A peer that
 //! forwards nothing is a *leaf*. The pods of a site or a machine share a subnet, and so form a
 //! subtree, which a write enters only once.
@@ -12,22 +12,22 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Up to this many peers, a writer sends its news to each of them directly.
+/// Up to this many peers, a writer sends its pushes to each of them directly.
 pub const MAX_DIRECT_PEERS: usize = 16;
 
 /// The bits of a port, which count below those of the IP address.
 const PORT_BITS: u8 = 16;
 
-/// A peer to which this node sends news directly.
+/// A peer to which this node sends pushes directly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Branch {
     pub peer: SocketAddr,
     pub level: u8,
-    /// The peer passes news on to its own levels up to this one. A leaf has 0.
+    /// The peer passes pushes on to its own levels up to this one. A leaf has 0.
     pub height: u8,
 }
 
-/// The peers to which the node at `own` sends news, the highest level first.
+/// The peers to which the node at `own` sends pushes, the highest level first.
 ///
 /// A level's forwarder is the nearest peer that `may_forward`, which spreads the work evenly. If
 /// there is none, all peers of that level are leaves.

@@ -10,15 +10,15 @@ use crate::core::exchange::{Fresh, Identity, Summary};
 use crate::core::store::{Entry, Merged, Store};
 use crate::core::wire::{Extension, Message, Refusal};
 
-/// Merges the news that arrives on one connection.
-pub struct NewsReader {
+/// Merges the pushes that arrives on one connection.
+pub struct PushReader {
     /// The id of the node at the other end.
     sender: u32,
     /// Up to which level the records of the current batch are passed on; 0 if they are not.
     height: u8,
 }
 
-impl NewsReader {
+impl PushReader {
     pub fn new(sender: u32) -> Self {
         Self { sender, height: 0 }
     }
@@ -69,7 +69,7 @@ impl NewsReader {
         wall_ms: u64,
         summary: &mut Summary,
     ) -> bool {
-        // News does not say whether its sender is draining; only an exchange does.
+        // Pushes does not say whether its sender is draining; only an exchange does.
         let is_sender_draining = false;
         if identity.postpones(store, &record, is_sender_draining) {
             summary.postponed += 1;
@@ -82,7 +82,7 @@ impl NewsReader {
             Merged::Taken => {
                 summary.count_taken(identity, version, wall_ms);
                 store.recent_updates.set_sender_of_latest(self.sender);
-                store.recent_updates.mark_latest_as_news(self.height);
+                store.recent_updates.queue_latest_for_push(self.height);
             }
             Merged::Known => {
                 // An exchange has brought the record first, but the levels below still lack it.
