@@ -73,7 +73,7 @@ fn write_step_for_tombstones(text: &mut String, store: &Store, wall_ms: u64) {
         Contact::Silent { until_ms } => {
             readable_duration(until_ms.saturating_sub(store.uptime_ms(wall_ms)))
         }
-        Contact::Hearsay => "up to 1 h".to_owned(),
+        Contact::ReportedSilent => "up to 1 h".to_owned(),
     };
     write!(
         text,

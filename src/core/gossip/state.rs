@@ -6,11 +6,11 @@
 
 use super::discovery::{Discovery, Resolution};
 use super::group::LoneLookUps;
-use super::hearsay::{complete_identity, record_hearsay};
 use super::isolation::Now;
 use super::lifecycle::{Lifecycle, Ready};
 use super::member::{MAX_PAUSE_MS, Member};
 use super::members::Members;
+use super::peer_exchange::{complete_identity, record_peer_exchange};
 use super::recovery::{NodeSettings, Recovery};
 use crate::core::exchange::{Exchange, Identity, Summary};
 use crate::core::store::{KnownToHave, Store, key_hash};
@@ -96,7 +96,7 @@ impl GossipState {
         let summary = &exchange.summary();
         let member = exchange.has_called_member().then_some(peer);
 
-        record_hearsay(exchange, &mut self.members, peer, uptime_ms);
+        record_peer_exchange(exchange, &mut self.members, peer, uptime_ms);
         // The TTL of a Job that is killed would hold up the purge for an hour.
         if !self.members.has_only_joined(peer) {
             self.members.tombstone_ttls.record(peer, summary, store.expiry.own_ttl_ms(), uptime_ms);

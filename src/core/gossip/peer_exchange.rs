@@ -75,7 +75,7 @@ pub fn answer_about_peers(
 }
 
 /// Notes what `peer`, which we have called, has said about other pods.
-pub(super) fn record_hearsay(
+pub(super) fn record_peer_exchange(
     exchange: &Exchange,
     members: &mut Members,
     peer: SocketAddr,
