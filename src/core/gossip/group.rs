@@ -30,7 +30,7 @@ pub(super) fn may_confirm_alone(members: &Members, now_ms: u64) -> bool {
     let has_drained = |address| members.departures.has_drained(address, now_ms);
     members.discovery.is_pod()
         && members.all().iter().all(|member| members.has_left(member, now_ms))
-        && members.acquaintances.silent(now_ms).all(has_drained)
+        && members.unlisted_peers.silent(now_ms).all(has_drained)
 }
 
 /// Whether a drain has nobody to wait for: no other node has been listed or met since the start.

@@ -51,7 +51,7 @@ const PROBES_ONCE_BALANCED: u8 = 4 * PROBES;
 /// One address of a peer.
 pub struct Member {
     pub address: SocketAddr,
-    /// Whether DNS lists the address. Otherwise it is an [acquaintance](super::acquaintances).
+    /// Whether DNS lists the address. Otherwise it is an [unlisted peer](super::unlisted_peers).
     pub is_listed: bool,
     /// Whether a DNS answer that lists this node has listed the address too. The pods in any other
     /// answer may have left before this node started.

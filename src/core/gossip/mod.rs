@@ -11,7 +11,7 @@
 mod discovery;
 mod own_address;
 mod member;
-mod acquaintances;
+mod unlisted_peers;
 mod join;
 mod departures;
 mod members;

@@ -44,7 +44,7 @@ impl GossipState {
     /// Records a look-up of the name with this index. Returns whether its answer has changed.
     pub fn record_look_up(&mut self, name: usize, resolution: Resolution, uptime_ms: u64) -> bool {
         let has_changed = self.members.record_look_up(name, resolution, uptime_ms);
-        self.members.follow_acquaintances(uptime_ms);
+        self.members.follow_unlisted_peers(uptime_ms);
         self.lone_look_ups.record(&self.members, uptime_ms);
         has_changed
     }

@@ -349,7 +349,7 @@ fn an_unlisted_pod_does_not_stand_in_for_a_listed_one_when_nothing_was_written()
     // A draining node calls the pods that are introduced to it.
     members.drain();
     members.introduce(to_address(2), 0);
-    members.follow_acquaintances(0);
+    members.follow_unlisted_peers(0);
 
     call(&mut members, 1, confirming(7, 0));
     call(&mut members, 2, confirming(8, 0));

@@ -98,15 +98,15 @@ mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/member
     'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scenarios::dns
 mutation "DNS: a load balancer counts as all pods" src/core/gossip/group.rs \
     'members.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
-cache "callers are not remembered" members.rs 'self.acquaintances.note_met(address, now_ms);' ''
-cache "what a peer names is ignored" members.rs 'self.acquaintances.note_named(address, now_ms);' ''
+cache "callers are not remembered" members.rs 'self.unlisted_peers.note_met(address, now_ms);' ''
+cache "what a peer names is ignored" members.rs 'self.unlisted_peers.note_named(address, now_ms);' ''
 cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_there {' 'if may_be_there && false {'
 cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
 cache "a pod whose peers are unavailable takes none" members.rs 'self.listed().all(Member::is_unavailable)' 'false'
 cache "every pod takes them" members.rs 'self.listed().all(Member::is_unavailable)' 'true'
 cache "a new pod that is listed asks for none" members.rs 'if is_new || self.join.is_calling() ||' 'if is_new && false ||'
-cache "contact prolongs an acquaintance" acquaintances.rs 'now_ms < acquaintance.expires_ms' 'now_ms < acquaintance.forgotten_ms'
-cache "the next contact counts as the first" acquaintances.rs 'acquaintance.forgotten_ms = now_ms + lifetime_ms;' ''
+cache "contact prolongs an unlisted peer" unlisted_peers.rs 'now_ms < unlisted_peer.expires_ms' 'now_ms < unlisted_peer.forgotten_ms'
+cache "the next contact counts as the first" unlisted_peers.rs 'unlisted_peer.forgotten_ms = now_ms + lifetime_ms;' ''
 cache "an unlisted pod counts like a listed one" confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
 cache "an unlisted pod never counts" confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
 cache "an answer without the pod is believed" discovery.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'

@@ -10,11 +10,11 @@ joining "pods that peers name are not told" gossip/members.rs 'if self.has_joine
 joining "names from before the join are dropped" gossip/members.rs 'if self.has_joined() {' 'if !self.join.is_calling() {'
 joining "a call of the peer confirms a write" gossip/member.rs \
     'self.known_revision = self.known_revision.max(summary.revision);' 'self.confirmed_revision = summary.revision;'
-joining "contact prolongs a new pod's time" gossip/members.rs '=> self.acquaintances.admit(' '=> self.acquaintances.note_new_pod('
-joining "a new pod inherits the record of its address" gossip/acquaintances.rs 'acquaintance.address != address' 'true'
+joining "contact prolongs a new pod's time" gossip/members.rs '=> self.unlisted_peers.admit(' '=> self.unlisted_peers.note_new_pod('
+joining "a new pod inherits the record of its address" gossip/unlisted_peers.rs 'unlisted_peer.address != address' 'true'
 joining "a call to the former pod counts against the new one" gossip/scheduler.rs 'pod.asked.call == 0' 'false'
 joining "a pod behind NAT is called again and again" gossip/members.rs \
-    'has_responded: false, .. }) => {}' 'has_responded: false, .. }) => self.acquaintances.admit(address, now_ms),'
+    'has_responded: false, .. }) => {}' 'has_responded: false, .. }) => self.unlisted_peers.admit(address, now_ms),'
 joining "a pod is awaited only once it has answered" gossip/state.rs 'member.has_caught_up = true' 'member.has_caught_up |= false'
 joining "a pod is awaited before it has the map" gossip/confirmations.rs 'member.has_caught_up ||' 'true ||'
 joining "keys from a draining pod are withheld" gossip/recovery.rs 'New if summary.peer_is_draining' 'New if false'
@@ -26,7 +26,7 @@ joining "a named pod queues behind those that are gone" gossip/calls.rs \
     'member.is_named && member.asked.call == 0' 'member.wanted == Some(Priority::Join)'
 joining "untried addresses are named" gossip/members.rs '=> member.staying_process().is_some()' '=> !member.is_unavailable()'
 joining "an answer from before the start is remembered" gossip/members.rs 'is_new && has_run_beside_us' 'is_new'
-joining "a pod that has left DNS passes for a guest" gossip/members.rs 'self.acquaintances.forget(member.address);' ''
+joining "a pod that has left DNS passes for a guest" gossip/members.rs 'self.unlisted_peers.forget(member.address);' ''
 joining "untried addresses take all slots" gossip/calls.rs 'in_doubt >= MAX_IN_DOUBT' 'false'
 
 joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_stalled(member, now_ms)' 'true'

@@ -1,10 +1,10 @@
 //! Peer discovery beyond DNS: the unlisted pods and the process ids that this node remembers,
 //! whether or not they are in its table of members.
 //!
-//! An *acquaintance* is a pod that DNS does not list, but that has called us or that a peer has
+//! An *unlisted peer* is a pod that DNS does not list, but that has called us or that a peer has
 //! named.
 //!
-//! Pods that meet in a [join](super::join) are members at once. Any other acquaintance is called
+//! Pods that meet in a [join](super::join) are members at once. Any other unlisted peer is called
 //! only if DNS is evidently out of date.
 //!
 //! A cached DNS answer can be older than a whole roll-out, so pods that have met keep calling each
@@ -15,7 +15,7 @@ use super::member::BackOff;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-/// The most acquaintances. Beyond that, the oldest is evicted.
+/// The most unlisted peers. Beyond that, the oldest is evicted.
 const MAX_ADDRESSES: usize = 64;
 
 /// The most process ids. Each restart of a peer adds one, and evicts the oldest if the list is
@@ -23,14 +23,14 @@ const MAX_ADDRESSES: usize = 64;
 const MAX_PROCESSES: usize = 1024;
 
 /// All lists have the oldest first.
-pub(super) struct Acquaintances {
-    unlisted: Vec<Acquaintance>,
+pub(super) struct UnlistedPeers {
+    unlisted: Vec<UnlistedPeer>,
     /// The processes that this node has been in contact with.
     processes: VecDeque<Contact>,
     lifetime_ms: u64,
 }
 
-struct Acquaintance {
+struct UnlistedPeer {
     address: SocketAddr,
     standing: Standing,
     /// A proxy keeps calling us, but never answers a call. The back-off keeps its address from
@@ -66,7 +66,7 @@ pub(super) struct Contact {
 }
 
 // Unlisted pods.
-impl Acquaintances {
+impl UnlistedPeers {
     pub fn new(lifetime_ms: u64) -> Self {
         Self { unlisted: Vec::new(), processes: VecDeque::new(), lifetime_ms }
     }
@@ -82,18 +82,18 @@ impl Acquaintances {
 
     /// Notes that the pod at this address has called us, or has responded to us.
     pub fn note_met(&mut self, address: SocketAddr, now_ms: u64) {
-        let acquaintance = self.note(address, now_ms);
-        if acquaintance.standing == Standing::Silent {
-            acquaintance.standing = Standing::Candidate;
+        let unlisted_peer = self.note(address, now_ms);
+        if unlisted_peer.standing == Standing::Silent {
+            unlisted_peer.standing = Standing::Candidate;
         }
     }
 
     /// Makes a caller a peer even if its record has expired. This is for a draining node, since any
     /// caller may be its replacement. The node exits soon, so it cannot join two groups for good.
     pub fn call_back(&mut self, address: SocketAddr, now_ms: u64) {
-        let acquaintance = self.note(address, now_ms);
-        acquaintance.standing = Standing::Contacted;
-        acquaintance.expires_ms = acquaintance.forgotten_ms;
+        let unlisted_peer = self.note(address, now_ms);
+        unlisted_peer.standing = Standing::Contacted;
+        unlisted_peer.expires_ms = unlisted_peer.forgotten_ms;
     }
 
     /// Starts a fresh record, since any earlier one is about a former pod at this address.
@@ -103,14 +103,14 @@ impl Acquaintances {
     }
 
     pub fn forget(&mut self, address: SocketAddr) {
-        self.unlisted.retain(|acquaintance| acquaintance.address != address);
+        self.unlisted.retain(|unlisted_peer| unlisted_peer.address != address);
     }
 
     /// Makes an address a peer for the rest of its time, unless our calls to it have failed.
     pub fn admit(&mut self, address: SocketAddr, now_ms: u64) {
-        let acquaintance = self.note(address, now_ms);
-        if acquaintance.standing == Standing::Candidate {
-            acquaintance.standing = Standing::Joined;
+        let unlisted_peer = self.note(address, now_ms);
+        if unlisted_peer.standing == Standing::Candidate {
+            unlisted_peer.standing = Standing::Joined;
         }
     }
 
@@ -120,58 +120,58 @@ impl Acquaintances {
     }
 
     pub fn mark_silent(&mut self, address: SocketAddr, now_ms: u64) {
-        if let Some(acquaintance) = self.find(address) {
-            acquaintance.standing = Standing::Silent;
-            acquaintance.back_off.escalate(now_ms);
+        if let Some(unlisted_peer) = self.find(address) {
+            unlisted_peer.standing = Standing::Silent;
+            unlisted_peer.back_off.escalate(now_ms);
         }
     }
 
     pub fn contact_candidates(&mut self) {
-        for acquaintance in &mut self.unlisted {
-            if acquaintance.standing != Standing::Silent {
-                acquaintance.standing = Standing::Contacted;
+        for unlisted_peer in &mut self.unlisted {
+            if unlisted_peer.standing != Standing::Silent {
+                unlisted_peer.standing = Standing::Contacted;
             }
         }
     }
 
     pub fn drop_forgotten(&mut self, now_ms: u64) {
-        self.unlisted.retain(|acquaintance| now_ms < acquaintance.forgotten_ms);
+        self.unlisted.retain(|unlisted_peer| now_ms < unlisted_peer.forgotten_ms);
     }
 
     /// The addresses that we have called and given up.
     pub fn silent(&self, now_ms: u64) -> impl Iterator<Item = SocketAddr> + '_ {
         self.unexpired(now_ms)
-            .filter(|acquaintance| acquaintance.back_off.has_begun())
-            .map(|acquaintance| acquaintance.address)
+            .filter(|unlisted_peer| unlisted_peer.back_off.has_begun())
+            .map(|unlisted_peer| unlisted_peer.address)
     }
 
     /// The addresses to treat as peers.
     pub fn contacted(&self, now_ms: u64) -> impl Iterator<Item = SocketAddr> + '_ {
         self.unexpired(now_ms)
             .filter(|pod| matches!(pod.standing, Standing::Joined | Standing::Contacted))
-            .filter(move |acquaintance| now_ms >= acquaintance.back_off.until_ms())
-            .map(|acquaintance| acquaintance.address)
+            .filter(move |unlisted_peer| now_ms >= unlisted_peer.back_off.until_ms())
+            .map(|unlisted_peer| unlisted_peer.address)
     }
 
-    fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = &Acquaintance> {
-        self.unlisted.iter().filter(move |acquaintance| now_ms < acquaintance.expires_ms)
+    fn unexpired(&self, now_ms: u64) -> impl Iterator<Item = &UnlistedPeer> {
+        self.unlisted.iter().filter(move |unlisted_peer| now_ms < unlisted_peer.expires_ms)
     }
 
-    fn find(&mut self, address: SocketAddr) -> Option<&mut Acquaintance> {
-        self.unlisted.iter_mut().find(|acquaintance| acquaintance.address == address)
+    fn find(&mut self, address: SocketAddr) -> Option<&mut UnlistedPeer> {
+        self.unlisted.iter_mut().find(|unlisted_peer| unlisted_peer.address == address)
     }
 
     /// Finds or adds the address, and remembers it for another lifetime.
-    fn note(&mut self, address: SocketAddr, now_ms: u64) -> &mut Acquaintance {
+    fn note(&mut self, address: SocketAddr, now_ms: u64) -> &mut UnlistedPeer {
         self.drop_forgotten(now_ms);
         if self.find(address).is_none() {
             self.add(address, now_ms);
         }
 
         let lifetime_ms = self.lifetime_ms;
-        let acquaintance = self.find(address).expect("it was there, or has just been added");
-        acquaintance.forgotten_ms = now_ms + lifetime_ms;
-        acquaintance
+        let unlisted_peer = self.find(address).expect("it was there, or has just been added");
+        unlisted_peer.forgotten_ms = now_ms + lifetime_ms;
+        unlisted_peer
     }
 
     fn add(&mut self, address: SocketAddr, now_ms: u64) {
@@ -180,7 +180,7 @@ impl Acquaintances {
         }
 
         let expires_ms = now_ms + self.lifetime_ms;
-        self.unlisted.push(Acquaintance {
+        self.unlisted.push(UnlistedPeer {
             address,
             standing: Standing::Candidate,
             back_off: BackOff::default(),
@@ -191,7 +191,7 @@ impl Acquaintances {
 }
 
 // Processes, by whose ids a newcomer is recognised.
-impl Acquaintances {
+impl UnlistedPeers {
     /// Returns the contact before this call, if there was any.
     pub fn note_caller(&mut self, node: u32, has_joined: bool) -> Option<Contact> {
         self.note_process(Contact { node, has_responded: false, has_joined })
