@@ -157,7 +157,7 @@ fn describe(keys: usize, abridged_prefix: &str) -> String {
     format!("{} with the prefix {abridged_prefix}", format_key_count(keys))
 }
 
-/// The keys that a return from isolation has dropped so far, and the peers that gave the proof.
+/// The keys that a rejoin from isolation has dropped so far, and the peers that gave the proof.
 #[derive(Default)]
 pub struct DroppedKeys {
     count: u64,

@@ -8,24 +8,24 @@ use crate::simulator::addresses::to_address;
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, identity_at,
-    isolated_member, keys_in, member, new_recovery, store, store_with, tombstone, value, values,
+    isolated_member, keys_in, member, new_rejoin, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
     Bucket, Claim, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members,
-    NodeRevision, Recovery, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS, Version,
+    NodeRevision, Rejoin, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS, Version,
 };
 
 /// A node that has started from a snapshot.
 struct Restored {
     store: Store,
-    recovery: Recovery,
+    rejoin: Rejoin,
 }
 
 impl Restored {
     fn without_past(store: Store) -> Self {
-        Self { store, recovery: new_recovery(USUAL_TOMBSTONE_TTL_MS) }
+        Self { store, rejoin: new_rejoin(USUAL_TOMBSTONE_TTL_MS) }
     }
 
     /// Calls a peer that is ready and not isolated.
@@ -34,7 +34,7 @@ impl Restored {
     }
 
     fn call(&mut self, peer: &mut Store, peer_identity: Identity) -> Summary {
-        let identity = identity_at(&mut self.recovery, 0);
+        let identity = identity_at(&mut self.rejoin, 0);
         exchange_as((&mut self.store, identity), (peer, peer_identity), WALL_MS).initiator
     }
 
@@ -47,7 +47,7 @@ impl Restored {
     /// Records an exchange that this node opened. DNS lists the nodes 2 and 4.
     fn record(&mut self, members: &mut Members, summary: &Summary) {
         members.set_listed(&[to_address(2), to_address(4)], 0);
-        self.recovery.record_exchange(
+        self.rejoin.record_exchange(
             members,
             &LoneLookUps::default(),
             summary.peer.map(to_address),
@@ -106,7 +106,7 @@ fn read(file: &[u8], mut into: Store, wall_ms: u64) -> Result<Restored, String> 
 
     let mut node = Restored::without_past(store(into.node()));
     let interval = SaveInterval::Default { ms: 1_000 };
-    node.recovery.resume_from_disk(&mut node.store, into, former_ids, interval);
+    node.rejoin.resume_from_disk(&mut node.store, into, former_ids, interval);
     Ok(node)
 }
 
@@ -279,12 +279,12 @@ fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
     for id in 10..50 {
         let _ = restored.store.put(&format!("boot {id}"), Vec::new(), None, WALL_MS);
         restored = restore(
-            &save_while(&mut restored.store, &restored.recovery.ids_to_save(), 0, |_| {}),
+            &save_while(&mut restored.store, &restored.rejoin.ids_to_save(), 0, |_| {}),
             id,
         );
     }
 
-    let called = identity_at(&mut restored.recovery, 0);
+    let called = identity_at(&mut restored.rejoin, 0);
     exchange_as((&mut witness, member()), (&mut restored.store, called), WALL_MS);
     assert_eq!(restored.rejoin(&mut witness).purged, 1);
 
@@ -328,7 +328,7 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
         restored.record(&mut Members::default(), &summary);
 
         assert!(summary.is_complete());
-        assert_eq!(identity_at(&mut restored.recovery, 0).withholds_up_to.is_some(), withholds);
+        assert_eq!(identity_at(&mut restored.rejoin, 0).withholds_up_to.is_some(), withholds);
     }
 }
 
@@ -366,14 +366,14 @@ fn a_comparison_that_was_cut_short_is_no_verdict() {
 #[test]
 fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
     let (mut node, _) = node_and_witness(3);
-    let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
+    let Restored { store: mut restored, mut rejoin } = restore(&save(&mut node), 3);
 
     for uptime_ms in [0, 3_600_000] {
         // Each caller knows only the former process.
         let (_, mut witness) = node_and_witness(3);
-        let identity = identity_at(&mut recovery, uptime_ms);
+        let identity = identity_at(&mut rejoin, uptime_ms);
         let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
-        recovery.record_exchange(
+        rejoin.record_exchange(
             &mut Members::default(),
             &LoneLookUps::default(),
             None,
@@ -405,8 +405,8 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
     exchange(&mut witness, &mut node, WALL_MS);
     witness.purge("old-0");
     let _ = node.put("too large", vec![0; 2_000], None, WALL_MS + 1_000);
-    let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
-    let ours = (&mut restored, Identity { withholds_up_to: None, ..identity_at(&mut recovery, 0) });
+    let Restored { store: mut restored, mut rejoin } = restore(&save(&mut node), 3);
+    let ours = (&mut restored, Identity { withholds_up_to: None, ..identity_at(&mut rejoin, 0) });
     let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
 
     assert_eq!((summary.purged, summary.is_complete(), summary.has_caught_up), (1, false, false));
@@ -415,17 +415,17 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
 #[test]
 fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minutes() {
     let (mut node, mut witness) = node_and_witness(3);
-    let Restored { store: mut restored, mut recovery } = restore(&save(&mut node), 3);
+    let Restored { store: mut restored, mut rejoin } = restore(&save(&mut node), 3);
     let mut members = Members::default();
     members.set_listed(&[to_address(4), to_address(5)], 0);
     let mut newcomer = store(4);
 
     for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
-        let identity = identity_at(&mut recovery, uptime_ms);
+        let identity = identity_at(&mut rejoin, uptime_ms);
         let starting = Identity { claim: Claim::Starting, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
-        recovery.record_exchange(
+        rejoin.record_exchange(
             &mut members,
             &LoneLookUps::default(),
             Some(to_address(4)),
@@ -436,10 +436,10 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
         assert_eq!(newcomer.live(), keys_sent);
     }
 
-    let identity = identity_at(&mut recovery, 600_000);
+    let identity = identity_at(&mut rejoin, 600_000);
     let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
     assert!(outcome.transcript().contains("cut 00000001") && witness.entry("old-0").is_none());
-    assert!(!identity_at(&mut recovery, 660_000).is_isolated);
+    assert!(!identity_at(&mut rejoin, 660_000).is_isolated);
 }
 
 #[test]

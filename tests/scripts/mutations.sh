@@ -80,7 +80,7 @@ deletion() {
     mutation "confirmed DELETE: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::confirmed_deletes
 }
 returning() {
-    mutation "return: $1" "src/core/$2" "${@:3}" --test core_tests exchange::returning
+    mutation "return: $1" "src/core/$2" "${@:3}" --test core_tests exchange::rejoining
 }
 
 for rules_file in tests/scripts/mutations/*.sh; do

@@ -58,7 +58,7 @@ planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Miso
 planted "a deletion is not told to others" '^   FAILED: (Resurrected|Stale)|same map' src/core/store/map.rs \
     'Some(ours) => record = make_outlast' '_ if record.is_tombstone() => return Merged::Outdated,
             Some(ours) => record = make_outlast'
-absent "a returning node drops nothing" '^   FAILED: Resurrected' src/core/exchange/isolation.rs \
+absent "a rejoining node drops nothing" '^   FAILED: Resurrected' src/core/exchange/isolation.rs \
     '|| entry.is_tombstone() {' '|| true {'
 planted "If-Match is ignored" '^   FAILED: Condition:' src/api/preconditions.rs \
     'self.if_match.as_ref().is_some_and(|tags| !tags.include' 'self.if_match.as_ref().is_some_and(|tags| false && !tags.include'

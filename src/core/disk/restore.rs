@@ -54,7 +54,7 @@ impl FoundFiles {
 
 /// Reads all usable snapshots and their journals into a store that is empty at first. Changes
 /// nothing on the volume. If there were any files, it returns the processes that wrote them, for
-/// [`Recovery::resume_from_disk`](crate::core::gossip::Recovery::resume_from_disk).
+/// [`Rejoin::resume_from_disk`](crate::core::gossip::Rejoin::resume_from_disk).
 pub fn restore(
     volume: &mut dyn Volume,
     cluster: &str,

@@ -141,8 +141,8 @@ impl Conclusions<'_> {
     fn conclude_whether_caught_up(&mut self, store: &mut Store) {
         // A node that purges or withholds entries is recovering from an isolation. Only a complete
         // exchange shows that no deleted keys are left in its store.
-        let is_recovering = self.summary.purged > 0 || self.identity.withholds_up_to.is_some();
-        let may_hold_deleted_keys = is_recovering && !self.summary.is_complete();
+        let is_rejoining = self.summary.purged > 0 || self.identity.withholds_up_to.is_some();
+        let may_hold_deleted_keys = is_rejoining && !self.summary.is_complete();
 
         self.summary.has_all_of_peer = !self.gaps.we_will_lack && !may_hold_deleted_keys;
 

@@ -5,7 +5,7 @@ use crate::core::wire::Claim;
 use std::net::IpAddr;
 
 /// How this node presents itself in an exchange. A node gets it from
-/// [`Recovery::identity`](crate::core::gossip::Recovery::identity).
+/// [`Rejoin::identity`](crate::core::gossip::Rejoin::identity).
 #[derive(Clone, Debug, Default)]
 pub struct Identity {
     /// For an initiator, the protocol version in which it opens. For a responder, its latest.
@@ -22,7 +22,7 @@ pub struct Identity {
     /// with its last revision.
     pub former_ids: Vec<NodeRevision>,
     /// Values up to this version are neither sent nor stored, because they may have been deleted
-    /// while the node was isolated. See [`Recovery`](crate::core::gossip::Recovery).
+    /// while the node was isolated. See [`Rejoin`](crate::core::gossip::Rejoin).
     pub withholds_up_to: Option<Version>,
     /// The processes from which nothing is withheld any more, since they have waited long enough.
     pub released_to: Vec<u32>,

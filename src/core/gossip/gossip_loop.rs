@@ -120,7 +120,7 @@ impl GossipLoop {
             scheduler,
             outbox,
             batching: Batching::default(),
-            last_complete: state.recovery.last_complete,
+            last_complete: state.rejoin.last_complete,
             batch: Batch::default(),
             resend_at_ms: None,
             gossip_wakes_at_ms: 0,
@@ -294,7 +294,7 @@ impl GossipLoop {
         orders: &mut Orders,
         now_ms: u64,
     ) {
-        self.last_complete = state.recovery.last_complete;
+        self.last_complete = state.rejoin.last_complete;
 
         let members = &mut state.members;
         let outbox = &mut self.outbox;
@@ -311,7 +311,7 @@ impl GossipLoop {
         // the map. A node without room for the map calls only for the verdicts that it still needs.
         let lacks_room = state.members.with_excess().next().is_some();
         let needs_calls = if lacks_room {
-            state.recovery.is_returning()
+            state.rejoin.is_rejoining()
         } else {
             state.lifecycle.degraded_cause().is_some()
         };
@@ -327,8 +327,8 @@ impl GossipLoop {
         awaited: Option<Question>,
         now_ms: u64,
     ) {
-        let GossipState { members, lifecycle, recovery, .. } = state;
-        let waiting = if lifecycle.is_draining() || recovery.keeps_peers_waiting(now_ms) {
+        let GossipState { members, lifecycle, rejoin, .. } = state;
+        let waiting = if lifecycle.is_draining() || rejoin.keeps_peers_waiting(now_ms) {
             Waiting::LastChance
         } else if awaited.is_some() || lifecycle.is_searching() {
             Waiting::Somebody

@@ -11,7 +11,7 @@ use super::lifecycle::{Lifecycle, Ready};
 use super::member::{MAX_PAUSE_MS, Member};
 use super::members::Members;
 use super::peer_exchange::{complete_identity, record_peer_exchange};
-use super::recovery::{NodeSettings, Recovery};
+use super::rejoin::{NodeSettings, Rejoin};
 use crate::core::exchange::{Exchange, Identity, Summary};
 use crate::core::store::{KnownToHave, Store, key_hash};
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 pub struct GossipState {
     pub members: Members,
     pub lifecycle: Lifecycle,
-    pub recovery: Recovery,
+    pub rejoin: Rejoin,
     lone_look_ups: LoneLookUps,
 }
 
@@ -36,7 +36,7 @@ impl GossipState {
         Self {
             members: Members::new(discovery),
             lifecycle: Lifecycle::new(settings.ready_timeout).with_guest(settings.is_guest),
-            recovery: Recovery::new(settings),
+            rejoin: Rejoin::new(settings),
             lone_look_ups: LoneLookUps::default(),
         }
     }
@@ -58,16 +58,16 @@ impl GossipState {
         self.lifecycle.may_lack_keys(&self.members, uptime_ms)
     }
 
-    /// See [`Recovery::identity`].
+    /// See [`Rejoin::identity`].
     pub fn identity(&mut self, now: Now) -> Identity {
-        self.recovery.identity(&self.lifecycle, now)
+        self.rejoin.identity(&self.lifecycle, now)
     }
 
     /// Draws the conclusions from the latest look-ups and calls. Returns the reason if the node has
     /// become ready.
     pub fn poll_readiness(&mut self, uptime_ms: u64) -> Option<Ready> {
         if self.may_purge_alone() {
-            self.recovery.note_alone();
+            self.rejoin.note_alone();
         }
 
         let ready = self.lifecycle.poll_readiness(&self.members, uptime_ms);
@@ -134,7 +134,7 @@ impl GossipState {
     }
 
     fn record_exchange(&mut self, called: Option<SocketAddr>, summary: &Summary, uptime_ms: u64) {
-        let Self { members, recovery, lone_look_ups, .. } = self;
-        recovery.record_exchange(members, lone_look_ups, called, summary, uptime_ms);
+        let Self { members, rejoin, lone_look_ups, .. } = self;
+        rejoin.record_exchange(members, lone_look_ups, called, summary, uptime_ms);
     }
 }

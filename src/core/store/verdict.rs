@@ -2,7 +2,7 @@
 //! provably had, and now lacks, was deleted.
 //!
 //! The *holder* is the store that still has the value, and the *reporter* is the store that lacks
-//! it. Either may be a running node or the files that a node has left. So a return, a restore and
+//! it. Either may be a running node or the files that a node has left. So a rejoin, a restore and
 //! the merging of another pod's files all decide here.
 
 use super::entry::Entry;

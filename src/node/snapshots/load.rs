@@ -79,7 +79,7 @@ impl Loading {
         let mut store = Some(node.store()).filter(|store| is_untouched(store))?;
         if let Some(former_ids) = former_ids {
             let interval = save_interval(&node.config);
-            node.state().recovery.resume_from_disk(&mut store, restored, former_ids, interval);
+            node.state().rejoin.resume_from_disk(&mut store, restored, former_ids, interval);
         }
         Some(found)
     }

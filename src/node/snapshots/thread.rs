@@ -305,7 +305,7 @@ impl SaverHost for Pacer<'_> {
     }
 
     fn former_ids(&self) -> Vec<NodeRevision> {
-        self.node.state().recovery.ids_to_save()
+        self.node.state().rejoin.ids_to_save()
     }
 
     fn uptime_ms(&self) -> u64 {

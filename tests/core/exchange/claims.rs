@@ -51,28 +51,28 @@ fn a_node_with_unread_files_takes_records_only_in_a_call_to_a_peer_that_has_the_
 }
 
 #[test]
-fn a_returning_node_takes_old_records_from_a_draining_pod_but_from_no_guest() {
+fn a_rejoining_node_takes_old_records_from_a_draining_pod_but_from_no_guest() {
     for is_guest in [false, true] {
         let mut sender = store_with(1, &[value("old", Version::new(1, 0, 9), b"")]);
         sender.begin_drain();
         let mut receiver = store_with(2, &values("key", 3));
         let withholds_up_to = Some(receiver.newest_version());
-        let returning = Identity { withholds_up_to, ..isolated_member() };
+        let rejoining = Identity { withholds_up_to, ..isolated_member() };
 
         let draining = Identity { is_guest, ..member() };
-        exchange_as((&mut sender, draining), (&mut receiver, returning), WALL_MS);
+        exchange_as((&mut sender, draining), (&mut receiver, rejoining), WALL_MS);
         assert_eq!(receiver.entry("old").is_some(), !is_guest);
     }
 }
 
 #[test]
-fn a_returning_guest_that_drains_hands_over_only_what_no_peer_has_confirmed() {
+fn a_rejoining_guest_that_drains_hands_over_only_what_no_peer_has_confirmed() {
     for is_guest in [false, true] {
         let confirmed = Version::new(1, 0, 9);
         let mut sender = store_with(1, &[value("confirmed", confirmed, b"")]);
         let _ = sender.put("own", Vec::new(), None, WALL_MS);
         sender.begin_drain();
-        let returning = Identity {
+        let rejoining = Identity {
             is_guest,
             withholds_up_to: Some(sender.newest_version()),
             confirmed_up_to: Some(confirmed),
@@ -80,7 +80,7 @@ fn a_returning_guest_that_drains_hands_over_only_what_no_peer_has_confirmed() {
         };
 
         let mut newcomer = store(2);
-        exchange_as((&mut sender, returning), (&mut newcomer, member()), WALL_MS);
+        exchange_as((&mut sender, rejoining), (&mut newcomer, member()), WALL_MS);
         assert!(newcomer.entry("own").is_some());
         assert_eq!(newcomer.entry("confirmed").is_some(), !is_guest);
     }

@@ -31,7 +31,7 @@ fn expire_early(store: &mut Store) {
 }
 
 /// An isolated node calls a peer on a new connection. Returns how many values the node has dropped.
-fn return_to(node: &mut Store, peer: &mut Store) -> u64 {
+fn rejoin_with(node: &mut Store, peer: &mut Store) -> u64 {
     let caller = Identity { protocol_version: 1, ..isolated_member() };
     exchange_as((node, caller), (peer, member()), WALL_MS).initiator.purged
 }
@@ -39,7 +39,7 @@ fn return_to(node: &mut Store, peer: &mut Store) -> u64 {
 /// A new pod that has copied the map and the evidence of this store.
 fn successor_of(source: &mut Store) -> Store {
     let mut successor = store(source.node() + 1);
-    return_to(&mut successor, source);
+    rejoin_with(&mut successor, source);
     successor
 }
 
@@ -48,7 +48,7 @@ fn a_deleted_login_is_dropped_also_after_a_roll_out() {
     let (mut holder, mut reporter) = holder_and_reporter();
     delete_and_purge(&mut reporter);
 
-    assert_eq!(return_to(&mut holder, &mut successor_of(&mut reporter)), 1);
+    assert_eq!(rejoin_with(&mut holder, &mut successor_of(&mut reporter)), 1);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn a_login_that_a_fast_clock_has_removed_is_kept_also_after_a_roll_out() {
     expire_early(&mut reporter);
     let mut successor = successor_of(&mut reporter);
 
-    assert_eq!(return_to(&mut holder, &mut successor), 0);
+    assert_eq!(rejoin_with(&mut holder, &mut successor), 0);
     assert!(successor.has_stored_value("login", WALL_MS));
 }
 
@@ -91,7 +91,7 @@ fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
     assert_eq!(reporter.tombstones(), 1);
     reporter.purge("login");
 
-    assert_eq!(return_to(&mut holder, &mut reporter), 0);
+    assert_eq!(rejoin_with(&mut holder, &mut reporter), 0);
 }
 
 /// Such a tombstone looks like that of a deletion, whose purge raises no marks.
@@ -110,7 +110,7 @@ fn an_ephemeral_tombstone_of_an_early_expiry_brings_the_marks_along() {
     reporter.expiry.note_alone();
     assert_eq!(reporter.purge_expired(WALL_MS + 2 * DAY_MS), 1);
 
-    assert_eq!(return_to(&mut holder, &mut reporter), 0);
+    assert_eq!(rejoin_with(&mut holder, &mut reporter), 0);
 }
 
 #[test]
@@ -122,12 +122,12 @@ fn a_login_is_dropped_although_a_shorter_ttl_has_ended_its_tombstone_before_its_
 
     let mut reporter =
         Store::new(3, 1, Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 60_000 });
-    return_to(&mut reporter, &mut deleter);
+    rejoin_with(&mut reporter, &mut deleter);
     reporter.peer_clocks.stop_waiting();
     reporter.expiry.note_alone();
     assert_eq!(reporter.purge_expired(WALL_MS + 60_001), 1);
 
-    assert_eq!(return_to(&mut holder, &mut reporter), 1);
+    assert_eq!(rejoin_with(&mut holder, &mut reporter), 1);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn an_older_release_proves_nothing_about_a_login_and_spoils_no_later_evidence() 
         }
         reporter.purge("lasting");
         delete_and_purge(&mut reporter);
-        return_to(&mut holder, &mut successor_of(&mut reporter));
+        rejoin_with(&mut holder, &mut successor_of(&mut reporter));
 
         assert!(!holder.has_stored_value("lasting", WALL_MS));
         assert_eq!(holder.has_stored_value("login", WALL_MS), !meets_holder_again);
@@ -177,7 +177,7 @@ fn a_heartbeat_that_has_expired_in_2040_does_not_end_the_proof() {
     assert_eq!(reporter.proof.marks.all(), [IN_2040_MS + 1_000]);
     delete_and_purge(&mut reporter);
 
-    assert_eq!(return_to(&mut holder, &mut reporter), 1);
+    assert_eq!(rejoin_with(&mut holder, &mut reporter), 1);
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! A pod without a network: a store, its saver, and a disk that forgets what was not synced.
 
 use crate::simulator::forgetful::ForgetfulDisk;
-use crate::support::{WALL_MS, assert_consistent, new_recovery};
+use crate::support::{WALL_MS, assert_consistent, new_rejoin};
 use fastrand::Rng;
 use gossip_sidecar::disk::{
     Notice, SaveInterval, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock, restore,
 };
-use gossip_sidecar::{Limits, NodeRevision, Recovery, SHARDS, Store, USUAL_TOMBSTONE_TTL_MS};
+use gossip_sidecar::{Limits, NodeRevision, Rejoin, SHARDS, Store, USUAL_TOMBSTONE_TTL_MS};
 use std::collections::BTreeMap;
 use std::io;
 
@@ -23,7 +23,7 @@ type Meanwhile = Box<dyn FnMut(&mut Store, u64)>;
 /// The part of a pod that is lost with a restart.
 pub struct Process {
     pub store: Store,
-    pub recovery: Recovery,
+    pub rejoin: Rejoin,
     started_ms: u64,
     pub uptime_ms: u64,
     pub meanwhile: Option<Meanwhile>,
@@ -47,7 +47,7 @@ impl SaverHost for Process {
     }
 
     fn former_ids(&self) -> Vec<NodeRevision> {
-        self.recovery.ids_to_save()
+        self.rejoin.ids_to_save()
     }
 
     fn uptime_ms(&self) -> u64 {
@@ -110,13 +110,13 @@ impl Pod {
         }
 
         let mut store = empty();
-        let mut recovery = new_recovery(USUAL_TOMBSTONE_TTL_MS);
+        let mut rejoin = new_rejoin(USUAL_TOMBSTONE_TTL_MS);
         if let Some(former_ids) = former_ids {
-            recovery.resume_from_disk(&mut store, restored, former_ids, interval);
+            rejoin.resume_from_disk(&mut store, restored, former_ids, interval);
         }
 
         let mut process =
-            Process { store, recovery, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
+            Process { store, rejoin, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
         let saver = Saver::new(cluster, interval, sources, lock, &mut process);
         Self { process, saver, disk, rejected }
     }

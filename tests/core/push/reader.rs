@@ -91,12 +91,12 @@ fn a_full_node_counts_what_it_refuses_and_refuses_to_pass_it_on() {
 }
 
 #[test]
-fn a_returning_node_takes_no_value_from_before_its_absence() {
-    let returning = Identity { withholds_up_to: Some(version(2)), ..member() };
+fn a_rejoining_node_takes_no_value_from_before_its_absence() {
+    let rejoining = Identity { withholds_up_to: Some(version(2)), ..member() };
     let mut store = store(1);
     let records = [record("old"), value("new", version(1), b""), tombstone("gone", version(3))];
 
-    let (_, summary) = read(&mut store, &returning, records.map(Message::Record));
+    let (_, summary) = read(&mut store, &rejoining, records.map(Message::Record));
     assert_eq!(summary.postponed, 1);
     assert_eq!(summary.taken, 2);
     assert!(store.entry("old").is_none());

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The rules of src/core/gossip that ../mutations.sh breaks.
 
-mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/recovery.rs '.or(Some(newest))' '.max(Some(newest))'
+mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/rejoin.rs '.or(Some(newest))' '.max(Some(newest))'
 waits "a write sits out the timer" scheduler.rs ' || asked.revision < self.question.revision' ''
 waits "holders sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
 serving "they hold nobody back" lifecycle.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
@@ -58,18 +58,18 @@ degraded "a failing second Service holds everybody back" gossip/lifecycle.rs ' &
 degraded "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
 mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
 mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
-mutation "a snapshot forgets the processes before its writer" src/core/gossip/recovery.rs \
-    'if self.is_returning_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
-mutation "a snapshot is sent before the peers were asked" src/core/gossip/recovery.rs \
+mutation "a snapshot forgets the processes before its writer" src/core/gossip/rejoin.rs \
+    'if self.is_rejoining_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
+mutation "a snapshot is sent before the peers were asked" src/core/gossip/rejoin.rs \
     'store.root().count > 0' 'false' --test core_tests power_cuts::
-mutation "any peer vouches for a snapshot" src/core/gossip/recovery.rs \
+mutation "any peer vouches for a snapshot" src/core/gossip/rejoin.rs \
     '!summary.peer_is_starting && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
-mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/recovery.rs \
+mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/rejoin.rs \
     '= has_peer_all &&' '= (has_peer_all || true) &&' --test core_tests snapshot::
-mutation "half a comparison is a verdict on a snapshot" src/core/gossip/recovery.rs \
+mutation "half a comparison is a verdict on a snapshot" src/core/gossip/rejoin.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
-mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/recovery.rs \
-    'returning.is_overdue(uptime_ms) && !identity.is_isolated' 'returning.is_overdue(uptime_ms)' --test core_tests snapshot::
+mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/rejoin.rs \
+    'attempt.is_overdue(uptime_ms) && !identity.is_isolated' 'attempt.is_overdue(uptime_ms)' --test core_tests snapshot::
 mutation "a full member keeps others from exiting" src/core/gossip/confirmations.rs \
     'process.filled_revision >= self.revision' 'process.filled_revision > self.revision.max(1 << 60)' --test core_tests scheduler::members
 mutation "what found no room is sent again at once" src/core/gossip/events.rs \
@@ -194,6 +194,6 @@ mutation "a node rests before it has seen every peer" src/core/gossip/member.rs 
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
-returning "a node that was cut off asks nobody first" gossip/recovery.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
+returning "a node that was cut off asks nobody first" gossip/rejoin.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 mutation "return: pushes during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences

@@ -17,7 +17,7 @@ joining "a pod behind NAT is called again and again" gossip/members.rs \
     'has_responded: false, .. }) => {}' 'has_responded: false, .. }) => self.unlisted_peers.admit(address, now_ms),'
 joining "a pod is awaited only once it has answered" gossip/state.rs 'member.has_caught_up = true' 'member.has_caught_up |= false'
 joining "a pod is awaited before it has the map" gossip/confirmations.rs 'member.has_caught_up ||' 'true ||'
-joining "keys from a draining pod are withheld" gossip/recovery.rs 'New if summary.peer_is_draining' 'New if false'
+joining "keys from a draining pod are withheld" gossip/rejoin.rs 'New if summary.peer_is_draining' 'New if false'
 joining "a pod is not called once DNS lists it" gossip/members.rs 'member.want(Priority::Spare);' ''
 joining "a Job holds up the purge" gossip/state.rs '!self.members.has_only_joined(peer)' 'true'
 

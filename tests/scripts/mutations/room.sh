@@ -36,7 +36,7 @@ room "the setting of a pod that has drained counts for an hour" gossip/tombstone
 room "a listed pod that has never answered holds nothing up" gossip/tombstone_ttls.rs ' || unknown_pod.is_some())' ')'
 room "a silent pod's setting is not passed on" exchange/mod.rs 'lines.push(Extension::Keeps { ttl_ms, pod });' 'let _ = (ttl_ms, pod);'
 room "a guest goes by its own setting" gossip/tombstone_ttls.rs ' || self.is_guest)' ')'
-room "a pod counts its absence by its own setting" gossip/recovery.rs 'members.tombstone_ttls.shortest_ms(' '('
+room "a pod counts its absence by its own setting" gossip/rejoin.rs 'members.tombstone_ttls.shortest_ms(' '('
 room "a rewrite has no slack" store/map.rs 'expires_ms + REWRITE_SLACK_MS' 'expires_ms + REWRITE_SLACK_MS * 0'
 room "a roll-back does not stall" gossip/lifecycle.rs '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))'
 room "tombstones crowd out values in a roll-back" exchange/room.rs 'record.is_tombstone()

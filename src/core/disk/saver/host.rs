@@ -9,7 +9,7 @@ pub trait SaverHost {
     /// Locks the store for one short step. The step is also given the wall clock in milliseconds.
     fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64));
 
-    /// See [`Recovery::ids_to_save`](crate::core::gossip::Recovery::ids_to_save).
+    /// See [`Rejoin::ids_to_save`](crate::core::gossip::Rejoin::ids_to_save).
     fn former_ids(&self) -> Vec<NodeRevision>;
 
     fn uptime_ms(&self) -> u64;

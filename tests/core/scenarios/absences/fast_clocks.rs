@@ -33,7 +33,7 @@ impl Group<'_> {
     /// All other pods are switched off, and then have the only copies of the values.
     fn board_loses_keys_of_absent_pods(&mut self) {
         let left_us = self.simulator.now_us();
-        self.return_us = left_us;
+        self.rejoin_us = left_us;
         while self.present.len() > 1 {
             let node = self.present.swap_remove(self.draw.usize(..self.present.len()));
             self.simulator.power_off(node, &mut self.disks[node]);

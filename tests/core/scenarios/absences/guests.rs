@@ -30,21 +30,21 @@ impl Group<'_> {
         }
     }
 
-    /// Lets a guest visit an offline pod at some time before the return. The guest leaves a moment
+    /// Lets a guest visit an offline pod at some time before the rejoin. The guest leaves a moment
     /// before the network is repaired, or stays and meets the other pods.
     pub(super) fn maybe_visit(&mut self, host: usize) {
         if !self.happens("a guest at a pod that is cut off", 2) {
             return;
         }
 
-        let left_us = self.return_us.saturating_sub(self.simulator.now_us());
+        let left_us = self.rejoin_us.saturating_sub(self.simulator.now_us());
         let before_us = self.draw.u64(..=left_us);
         self.run_for(before_us);
         self.start_guest(Some(host));
 
-        self.return_us = self.return_us.max(self.simulator.now_us() + 2 * SECOND_US);
+        self.rejoin_us = self.rejoin_us.max(self.simulator.now_us() + 2 * SECOND_US);
         if !self.happens("a guest that outlasts the cut", 2) {
-            self.run_for(self.return_us - self.simulator.now_us());
+            self.run_for(self.rejoin_us - self.simulator.now_us());
             self.end_guests();
         }
     }

@@ -61,7 +61,7 @@ struct Group<'a> {
     are_absent_in_touch: bool,
     guests: Vec<Guest>,
     /// When the absent pods come back.
-    return_us: u64,
+    rejoin_us: u64,
     /// Keys that must not be lost before they expire.
     live: BTreeSet<String>,
     /// When the keys with a TTL expire.
@@ -176,7 +176,7 @@ impl Group<'_> {
             Absence::PowerCut => self.simulator.power_off(node, &mut self.disks[node]),
             Absence::Drained => self.simulator.shut_down(node, &mut self.disks[node]),
             Absence::Halted | Absence::Suspended => {
-                self.simulator.halt(node, self.return_us - self.simulator.now_us());
+                self.simulator.halt(node, self.rejoin_us - self.simulator.now_us());
             }
         }
         self.absent.push((node, absence));
@@ -347,12 +347,12 @@ impl Group<'_> {
 
     fn come_back(&mut self, left_us: u64) {
         let absent = self.absent.clone();
-        self.run_for(self.return_us.saturating_sub(self.simulator.now_us() + SECOND_US / 10));
+        self.run_for(self.rejoin_us.saturating_sub(self.simulator.now_us() + SECOND_US / 10));
         self.simulator.heal();
         for &(node, absence) in &absent {
             match absence {
                 Absence::Offline | Absence::Halted => {}
-                Absence::Suspended => self.simulator.resume_machine(node, self.return_us - left_us),
+                Absence::Suspended => self.simulator.resume_machine(node, self.rejoin_us - left_us),
                 Absence::PowerCut | Absence::Drained => {
                     self.simulator.power_on(node, &mut self.disks[node])
                 }
@@ -405,7 +405,7 @@ impl Group<'_> {
 
         let absence = self.draw_absence();
         let left_us = self.simulator.now_us();
-        self.return_us = left_us + 6 * TOMBSTONE_TTL_US;
+        self.rejoin_us = left_us + 6 * TOMBSTONE_TTL_US;
         self.leave(absence);
 
         let can_lose_another = absence != Absence::Suspended && self.present.len() > 2;
@@ -484,12 +484,12 @@ impl Group<'_> {
             self.start_guest(None);
         }
 
-        let returns_during_purge = self.happens("a return while tombstones run out", 3);
-        self.return_us = self.return_us.max(self.simulator.now_us() + 2 * TOMBSTONE_TTL_US);
-        if returns_during_purge {
-            // Delete so late that the tombstone TTL ends at about the time of the return.
+        let rejoins_during_purge = self.happens("a return while tombstones run out", 3);
+        self.rejoin_us = self.rejoin_us.max(self.simulator.now_us() + 2 * TOMBSTONE_TTL_US);
+        if rejoins_during_purge {
+            // Delete so late that the tombstone TTL ends at about the time of the rejoin.
             let ahead_us = TOMBSTONE_TTL_US + self.draw.u64(..SECOND_US / 5);
-            self.run_for(self.return_us - ahead_us - self.simulator.now_us());
+            self.run_for(self.rejoin_us - ahead_us - self.simulator.now_us());
         }
 
         let deletes_all = self.happens("an empty map", 4);
@@ -528,7 +528,7 @@ fn small_group(seed: u64, tally: &mut Tally) {
         absent: Vec::new(),
         are_absent_in_touch: false,
         guests: Vec::new(),
-        return_us: 0,
+        rejoin_us: 0,
         live: BTreeSet::new(),
         expiries_ms: BTreeMap::new(),
         expired_early_up_to_ms: None,

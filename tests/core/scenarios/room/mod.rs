@@ -342,7 +342,7 @@ fn room_returns_and_nothing_is_lost_in_a_few_random_small_maps() {
 
 /// In this seed two isolated pods call each other in turns, and only one knows that it is full.
 #[test]
-fn a_return_that_ends_at_a_full_peer_ends_the_isolation_too() {
+fn a_rejoin_that_ends_at_a_full_peer_ends_the_isolation_too() {
     let tally = swarm("small maps", 2994..2995, small_map);
     assert!(tally["records refused"] > 0, "{tally:?}");
 }

@@ -1,13 +1,13 @@
 //! A node that returns from isolation: its receipts, and the tombstones that it has kept.
 //!
 //! A receipt is a peer's statement that it has had all of a node's entries up to some revision. The
-//! returning node drops an entry that a receipt covers if the peer no longer has it. In these tests
-//! the writer is the returning node, and the witness is the peer that gave the receipt.
+//! rejoining node drops an entry that a receipt covers if the peer no longer has it. In these tests
+//! the writer is the rejoining node, and the witness is the peer that gave the receipt.
 
 use crate::simulator::addresses::to_address;
 use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, identity_at, isolated_member, member,
-    new_recovery, seen, store, store_with, tombstone, value, values,
+    new_rejoin, seen, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
@@ -35,7 +35,7 @@ fn writer_and_witness() -> (Store, Store) {
 }
 
 /// An isolated node calls a peer. Returns how many entries the node has dropped.
-fn return_to(node: &mut Store, peer: &mut Store) -> u64 {
+fn rejoin_with(node: &mut Store, peer: &mut Store) -> u64 {
     exchange_as((node, isolated_member()), (peer, member()), WALL_MS).initiator.purged
 }
 
@@ -48,7 +48,7 @@ fn a_receipt_is_honoured_by_its_giver_and_by_whoever_has_had_everything_of_that(
 
     exchange_as((&mut successor, member()), (&mut writer, isolated_member()), WALL_MS);
     assert!(successor.entry("key").is_none(), "the key is not given to a caller");
-    assert_eq!(return_to(&mut writer, &mut successor), 1);
+    assert_eq!(rejoin_with(&mut writer, &mut successor), 1);
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn a_receipt_is_void_for_whoever_saw_its_giver_only_before() {
     let _ = writer.put("key", Vec::new(), None, WALL_MS);
     exchange(&mut writer, &mut witness, WALL_MS);
 
-    assert_eq!(return_to(&mut writer, &mut early), 0);
+    assert_eq!(rejoin_with(&mut writer, &mut early), 0);
     assert!(early.entry("key").is_some());
 }
 
@@ -69,7 +69,7 @@ fn a_receipt_covers_nothing_that_came_later_however_old() {
     let _ = writer.merge(value("late", Version::new(WALL_MS - 1, 0, 9), b""), WALL_MS);
     let _ = writer.put("new", Vec::new(), None, WALL_MS);
 
-    assert_eq!(return_to(&mut writer, &mut witness), 0);
+    assert_eq!(rejoin_with(&mut writer, &mut witness), 0);
     assert_eq!(witness.live(), 6);
 }
 
@@ -80,7 +80,7 @@ fn a_peer_that_has_seen_more_of_us_than_there_is_proves_nothing() {
         let mut peer = store(2);
         peer.proof.seen_revisions.record(seen(1, seen_revision));
 
-        assert_eq!(return_to(&mut node, &mut peer), dropped, "seen at {seen_revision}");
+        assert_eq!(rejoin_with(&mut node, &mut peer), dropped, "seen at {seen_revision}");
     }
 }
 
@@ -154,9 +154,9 @@ fn neither_an_old_value_nor_an_old_tombstone_voids_the_proof_on_the_way_back() {
     let _ = witness.merge(value("late", Version::new(1, 0, 9), b""), WALL_MS);
     let _ = witness.merge(tombstone("gone", Version::new(2, 0, 9)), WALL_MS);
 
-    let returning = Identity { withholds_up_to, ..isolated_member() };
+    let rejoining = Identity { withholds_up_to, ..isolated_member() };
     let summary =
-        exchange_as((&mut writer, returning), (&mut witness, member()), WALL_MS).initiator;
+        exchange_as((&mut writer, rejoining), (&mut witness, member()), WALL_MS).initiator;
     assert_eq!((summary.postponed, summary.taken), (1, 1));
     assert!(
         summary.is_complete_except_postponed() && !summary.is_complete() && !summary.has_caught_up
@@ -164,7 +164,7 @@ fn neither_an_old_value_nor_an_old_tombstone_voids_the_proof_on_the_way_back() {
 
     witness.purge("key");
     witness.purge("late");
-    assert_eq!(return_to(&mut writer, &mut witness), 1);
+    assert_eq!(rejoin_with(&mut writer, &mut witness), 1);
 }
 
 #[test]
@@ -267,16 +267,16 @@ fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
 }
 
 #[test]
-fn a_return_that_is_cut_off_again_begins_anew() {
-    let mut recovery = new_recovery(TTL_MS);
+fn a_rejoin_that_is_cut_off_again_begins_anew() {
+    let mut rejoin = new_rejoin(TTL_MS);
     let from_disk = store_with(1, &values("old", 1));
     let interval = SaveInterval::Default { ms: 1_000 };
-    recovery.resume_from_disk(&mut store(1), from_disk, Vec::new(), interval);
+    rejoin.resume_from_disk(&mut store(1), from_disk, Vec::new(), interval);
 
     let incomplete = Summary { peer: Some(2), ..Summary::default() };
     let mut members = Members::default();
     members.set_listed(&[to_address(2), to_address(3)], 0);
-    recovery.record_exchange(
+    rejoin.record_exchange(
         &mut members,
         &LoneLookUps::default(),
         Some(to_address(2)),
@@ -284,20 +284,20 @@ fn a_return_that_is_cut_off_again_begins_anew() {
         0,
     );
 
-    assert!(identity_at(&mut recovery, TTL_MS / 2).withholds_up_to.is_none());
-    assert!(identity_at(&mut recovery, TTL_MS / 2 + 1).withholds_up_to.is_some());
+    assert!(identity_at(&mut rejoin, TTL_MS / 2).withholds_up_to.is_none());
+    assert!(identity_at(&mut rejoin, TTL_MS / 2 + 1).withholds_up_to.is_some());
 }
 
 #[test]
 fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
     let mut node = store_with(1, &values("old", 3));
-    let mut recovery = new_recovery(TTL_MS);
+    let mut rejoin = new_rejoin(TTL_MS);
     let mut members = Members::default();
     members.set_listed(&[to_address(2)], 0);
 
-    let ours = (&mut node, identity_at(&mut recovery, 0));
+    let ours = (&mut node, identity_at(&mut rejoin, 0));
     let last_call = exchange_as(ours, (&mut store(2), member()), WALL_MS).initiator;
-    recovery.record_exchange(
+    rejoin.record_exchange(
         &mut members,
         &LoneLookUps::default(),
         Some(to_address(2)),
@@ -307,7 +307,7 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
 
     for (uptime_ms, keys_given) in [(TTL_MS / 2, 3), (TTL_MS / 2 + 1, 0)] {
         let mut newcomer = store(3);
-        let ours = (&mut node, identity_at(&mut recovery, uptime_ms));
+        let ours = (&mut node, identity_at(&mut rejoin, uptime_ms));
         exchange_as((&mut newcomer, member()), ours, WALL_MS);
 
         assert_eq!(newcomer.live(), keys_given, "after {uptime_ms} ms");
@@ -317,18 +317,18 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
 #[test]
 fn a_caller_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
     let mut node = store(1);
-    let mut recovery = new_recovery(TTL_MS);
+    let mut rejoin = new_rejoin(TTL_MS);
     let interval = SaveInterval::Default { ms: 1_000 };
-    recovery.resume_from_disk(&mut node, store_with(1, &values("old", 3)), Vec::new(), interval);
+    rejoin.resume_from_disk(&mut node, store_with(1, &values("old", 3)), Vec::new(), interval);
     let mut members = Members::default();
     members.set_listed(&[to_address(2)], 0);
 
     for (caller, uptime_ms, keys_given) in [(7, 0, 0), (7, 5_000, 3), (8, 5_000, 0), (8, 10_000, 3)]
     {
         let mut visitor = store(caller);
-        let ours = (&mut node, identity_at(&mut recovery, uptime_ms));
+        let ours = (&mut node, identity_at(&mut rejoin, uptime_ms));
         let answer = exchange_as((&mut visitor, member()), ours, WALL_MS).responder;
-        recovery.record_exchange(&mut members, &LoneLookUps::default(), None, &answer, uptime_ms);
+        rejoin.record_exchange(&mut members, &LoneLookUps::default(), None, &answer, uptime_ms);
 
         assert_eq!(visitor.live(), keys_given, "process {caller} after {uptime_ms} ms");
     }

@@ -22,22 +22,22 @@ use std::net::SocketAddr;
 /// How many predecessors of its process a node remembers.
 pub const MAX_FORMER_IDS: usize = 16;
 
-/// The longest that a returning node keeps peers waiting for its entries while a verdict is
+/// The longest that a rejoining node keeps peers waiting for its entries while a verdict is
 /// missing. This is half the default `READY_TIMEOUT`, so that a starting peer gets the entries
 /// before it becomes ready by timeout.
 const MAX_WITHHOLDING_MS: u64 = 5_000;
 
-/// The longest that a returning node presents itself as isolated while a verdict is missing. There
+/// The longest that a rejoining node presents itself as isolated while a verdict is missing. There
 /// is a limit because the exchanges of an isolated node are more expensive.
-const MAX_RECOVERY_MS: u64 = 600_000;
+const MAX_REJOIN_MS: u64 = 600_000;
 
-/// The most bystanders that a returning node remembers. One that is forgotten waits anew.
+/// The most bystanders that a rejoining node remembers. One that is forgotten waits anew.
 const MAX_BYSTANDERS: usize = 64;
 
 /// What a node knows of its own past. It is the only source of the [`Identity`] with which the node
 /// begins an exchange, so the node cannot forget to say that it was away.
 #[derive(Clone)]
-pub struct Recovery {
+pub struct Rejoin {
     settings: NodeSettings,
     pub(super) last_complete: LastComplete,
     /// The node id and the last revision of each process whose store this one continues, newest
@@ -60,27 +60,27 @@ pub struct NodeSettings {
 #[derive(Clone)]
 enum State {
     /// The node has no verdicts to ask for. It has had no exchange and no snapshot, so nobody can
-    /// have deleted its keys; or it is alone; or it has given up on a return.
+    /// have deleted its keys; or it is alone; or it has given up on a rejoin.
     New,
     /// The node is in touch with its peers.
     Present {
         /// The newest version that the node had at its latest exchange.
         newest: Version,
     },
-    Returning(Return),
+    Rejoining(RejoinAttempt),
 }
 
-/// A return in progress.
+/// A rejoin in progress.
 ///
 /// One verdict is not enough. The first peer to answer may be an empty newcomer, or have an equally
 /// stale snapshot, and would spread deleted keys. Even a peer that remembers us may have had fewer
 /// of our changes than another. So the node waits for the verdicts of all listed peers, unless one
 /// peer that is neither starting nor isolated has every entry that the node still holds.
 #[derive(Clone, Default)]
-struct Return {
+struct RejoinAttempt {
     /// The newest version from before the absence; `None` once the verdicts are in.
     withholds_up_to: Option<Version>,
-    /// What was confirmed before the absence. One peer's confirmation during the return must not
+    /// What was confirmed before the absence. One peer's confirmation during the rejoin must not
     /// lend weight to what another remembers from before it.
     confirmed_up_to: Option<Version>,
     is_from_file: bool,
@@ -93,7 +93,7 @@ struct Return {
     bystanders: Vec<Bystander>,
 }
 
-/// What the peer of an exchange is to a returning node.
+/// What the peer of an exchange is to a rejoining node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
     /// A listed pod that we have called. Only such a peer gives a verdict.
@@ -113,9 +113,9 @@ struct Bystander {
     waits_since_ms: u64,
 }
 
-/// Where a return stands after an exchange.
+/// Where a rejoin stands after an exchange.
 #[derive(PartialEq, Eq)]
-enum ReturnStatus {
+enum RejoinStatus {
     Ongoing,
     Over,
 }
@@ -128,7 +128,7 @@ struct Verdict {
 }
 
 // Starting, and noticing an absence.
-impl Recovery {
+impl Rejoin {
     /// For a node that has no past.
     pub fn new(settings: NodeSettings) -> Self {
         Self {
@@ -157,9 +157,13 @@ impl Recovery {
         // A snapshot without a journal has no receipts.
         let confirmed_up_to = store.proof.receipts.confirmed_up_to(newest).or(Some(newest));
 
-        let from_file =
-            Return { withholds_up_to, confirmed_up_to, is_from_file: true, ..Return::default() };
-        self.state = State::Returning(from_file);
+        let from_file = RejoinAttempt {
+            withholds_up_to,
+            confirmed_up_to,
+            is_from_file: true,
+            ..RejoinAttempt::default()
+        };
+        self.state = State::Rejoining(from_file);
         self.former_ids = former_ids;
         self.confirmed_up_to = confirmed_up_to;
     }
@@ -170,10 +174,10 @@ impl Recovery {
     }
 }
 
-// The return.
-impl Recovery {
+// The rejoin.
+impl Rejoin {
     /// How the node presents itself to a peer now. If the node has become isolated since it last
-    /// did so, its return begins.
+    /// did so, its rejoin begins.
     pub fn identity(&mut self, lifecycle: &Lifecycle, now: Now) -> Identity {
         Identity {
             cluster: self.settings.cluster.clone(),
@@ -197,38 +201,38 @@ impl Recovery {
         };
 
         if identity.is_isolated {
-            self.begin_return();
+            self.begin_attempt();
         }
-        let State::Returning(returning) = &mut self.state else { return identity };
+        let State::Rejoining(attempt) = &mut self.state else { return identity };
 
         let uptime_ms = identity.uptime_ms;
-        let silence_ms = uptime_ms.saturating_sub(returning.last_exchange_ms);
+        let silence_ms = uptime_ms.saturating_sub(attempt.last_exchange_ms);
         if silence_ms > self.last_complete.shortest_ttl_ms / 2 {
-            // The node was cut off again before its return was over.
-            returning.start_over(self.confirmed_up_to);
+            // The node was cut off again before its rejoin was over.
+            attempt.start_over(self.confirmed_up_to);
         }
 
-        if returning.is_overdue(uptime_ms) && !identity.is_isolated {
+        if attempt.is_overdue(uptime_ms) && !identity.is_isolated {
             self.state = State::New;
             return identity;
         }
 
-        identity.withholds_up_to = returning.withheld_at(uptime_ms);
-        identity.released_to = returning.released_at(uptime_ms);
-        identity.confirmed_up_to = returning.confirmed_up_to;
+        identity.withholds_up_to = attempt.withheld_at(uptime_ms);
+        identity.released_to = attempt.released_at(uptime_ms);
+        identity.confirmed_up_to = attempt.confirmed_up_to;
         identity.is_isolated = true;
         identity.former_ids.clone_from(&self.former_ids);
         identity
     }
 
-    fn begin_return(&mut self) {
+    fn begin_attempt(&mut self) {
         if let State::Present { newest } = self.state {
-            let returning = Return {
+            let attempt = RejoinAttempt {
                 withholds_up_to: Some(newest),
                 confirmed_up_to: self.confirmed_up_to,
-                ..Return::default()
+                ..RejoinAttempt::default()
             };
-            self.state = State::Returning(returning);
+            self.state = State::Rejoining(attempt);
         }
     }
 
@@ -259,10 +263,9 @@ impl Recovery {
         }
 
         let is_present = match &mut self.state {
-            State::Returning(returning) => {
+            State::Rejoining(attempt) => {
                 let is_alone = lone_look_ups.may_purge_alone(members);
-                returning.record_exchange(members, is_alone, standing, summary)
-                    == ReturnStatus::Over
+                attempt.record_exchange(members, is_alone, standing, summary) == RejoinStatus::Over
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded. A draining
@@ -282,7 +285,7 @@ impl Recovery {
     /// Notes that there is no other pod. A node that has run all along then has nobody to ask for
     /// a verdict, and must not keep the pod that replaces it waiting.
     pub(super) fn note_alone(&mut self) {
-        if !self.is_returning_from_file() {
+        if !self.is_rejoining_from_file() {
             self.state = State::New;
         }
     }
@@ -290,20 +293,20 @@ impl Recovery {
     /// Whether peers wait for entries that the node withholds. It then calls even failing peers:
     /// all have failed during the absence, and their back-off may outlast the wait.
     pub(super) fn keeps_peers_waiting(&self, uptime_ms: u64) -> bool {
-        let State::Returning(returning) = &self.state else { return false };
+        let State::Rejoining(attempt) = &self.state else { return false };
         let latest_bystander_ms =
-            returning.bystanders.last().map(|bystander| bystander.waits_since_ms);
-        let Some(since_ms) = returning.first_incomplete_ms.or(latest_bystander_ms) else {
+            attempt.bystanders.last().map(|bystander| bystander.waits_since_ms);
+        let Some(since_ms) = attempt.first_incomplete_ms.or(latest_bystander_ms) else {
             return false;
         };
 
-        returning.withholds_up_to.is_some() && uptime_ms < since_ms + MAX_WITHHOLDING_MS
+        attempt.withholds_up_to.is_some() && uptime_ms < since_ms + MAX_WITHHOLDING_MS
     }
 
     /// Whether the node still waits for peers to show which of its entries to drop.
     pub fn awaits_verdicts(&self, uptime_ms: u64) -> bool {
-        let State::Returning(returning) = &self.state else { return false };
-        returning.withheld_at(uptime_ms).is_some()
+        let State::Rejoining(attempt) = &self.state else { return false };
+        attempt.withheld_at(uptime_ms).is_some()
     }
 
     /// The predecessors that the node names in its own snapshots.
@@ -314,17 +317,17 @@ impl Recovery {
             // its peers, they know it only by its older ids, so the newest is dropped instead.
             let newest = 0;
             let oldest = MAX_FORMER_IDS;
-            former_ids.remove(if self.is_returning_from_file() { newest } else { oldest });
+            former_ids.remove(if self.is_rejoining_from_file() { newest } else { oldest });
         }
         former_ids
     }
 
-    pub(super) fn is_returning(&self) -> bool {
-        matches!(self.state, State::Returning(_))
+    pub(super) fn is_rejoining(&self) -> bool {
+        matches!(self.state, State::Rejoining(_))
     }
 
-    fn is_returning_from_file(&self) -> bool {
-        matches!(self.state, State::Returning(Return { is_from_file: true, .. }))
+    fn is_rejoining_from_file(&self) -> bool {
+        matches!(self.state, State::Rejoining(RejoinAttempt { is_from_file: true, .. }))
     }
 }
 
@@ -349,7 +352,7 @@ impl Standing {
     }
 }
 
-impl Return {
+impl RejoinAttempt {
     fn start_over(&mut self, confirmed_up_to: Option<Version>) {
         self.confirmed_up_to = confirmed_up_to;
 
@@ -362,7 +365,7 @@ impl Return {
     }
 
     fn is_overdue(&self, uptime_ms: u64) -> bool {
-        self.first_exchange_ms.is_some_and(|first_ms| uptime_ms >= first_ms + MAX_RECOVERY_MS)
+        self.first_exchange_ms.is_some_and(|first_ms| uptime_ms >= first_ms + MAX_REJOIN_MS)
     }
 
     /// The version up to which entries are withheld at this uptime.
@@ -400,8 +403,8 @@ impl Return {
         is_alone: bool,
         standing: Standing,
         summary: &Summary,
-    ) -> ReturnStatus {
-        let Some(peer) = summary.peer else { return ReturnStatus::Ongoing };
+    ) -> RejoinStatus {
+        let Some(peer) = summary.peer else { return RejoinStatus::Ongoing };
         let began_ms = summary.began_at_uptime_ms;
         let gives_verdict = standing == Standing::Listed;
 
@@ -416,7 +419,7 @@ impl Return {
             if !summary.is_conclusive() {
                 self.note_waiting_bystander(peer, began_ms);
             }
-            return ReturnStatus::Ongoing;
+            return RejoinStatus::Ongoing;
         }
 
         self.first_exchange_ms.get_or_insert(began_ms);
@@ -433,7 +436,7 @@ impl Return {
             summary.completeness == Completeness::CutShort && !summary.lacks_only_room;
         let has_more_to_compare = is_cut_short && summary.purged + summary.taken > 0;
         if !gives_verdict || has_more_to_compare {
-            return ReturnStatus::Ongoing;
+            return RejoinStatus::Ongoing;
         }
 
         self.add_verdict(members, Verdict { node: peer, was_conclusive: summary.is_conclusive() });
@@ -449,9 +452,9 @@ impl Return {
         let were_all_conclusive = self.verdicts.iter().all(|verdict| verdict.was_conclusive);
         if (is_vouched_for && summary.is_conclusive()) || (has_all_verdicts && were_all_conclusive)
         {
-            ReturnStatus::Over
+            RejoinStatus::Over
         } else {
-            ReturnStatus::Ongoing
+            RejoinStatus::Ongoing
         }
     }
 
