@@ -5,9 +5,9 @@
 
 use gossip_sidecar::push::PushReader;
 use gossip_sidecar::{
-    Claim, Entry, Exchange, ExchangeKind, FULL_TURN_BYTES, Fresh, Identity, KnownToHave,
-    MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, Message, Next, PushSupport, ResponderTrust,
-    Store, Summary, Version, WIRE_VERSIONS,
+    Entry, Exchange, ExchangeKind, FULL_TURN_BYTES, Fresh, Identity, KnownToHave,
+    MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, MapStatus, Message, Next, PushSupport,
+    ResponderTrust, Store, Summary, Version, WIRE_VERSIONS,
 };
 use gossip_sidecar_fuzz::{
     TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store,
@@ -80,7 +80,7 @@ fn identity(is_isolated: bool) -> Identity {
         is_isolated,
         confirmed_up_to: Some(Version::new(gossip_sidecar::END_OF_TIME_MS, 0, 0)),
         tombstone_ttl_ms: TOMBSTONE_TTL_MS,
-        claim: if is_isolated { Claim::Starting } else { Claim::Whole },
+        map_status: if is_isolated { MapStatus::Starting } else { MapStatus::Whole },
         trust: ResponderTrust::Trusted,
         push: PushSupport::Offered,
         ..Identity::default()

@@ -5,7 +5,7 @@
 
 use crate::api::response::PLAIN_TEXT;
 use crate::api::{Head, ProblemKind, Response, TextFormat, room};
-use crate::core::wire::Claim;
+use crate::core::wire::MapStatus;
 use crate::node::{self, Node, wall_ms};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -57,7 +57,7 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
 
     // Pipelines gate on the body, so a map that is only nearly full stays out of it.
     let room = if problems.has(ProblemKind::Full) { None } else { note_on_room(node) };
-    let lacks_map = node.state().lifecycle.claim(node.uptime_ms()) != Claim::Whole;
+    let lacks_map = node.state().lifecycle.map_status(node.uptime_ms()) != MapStatus::Whole;
     Response { room, lacks_map, ..Response::text(body, format) }
 }
 

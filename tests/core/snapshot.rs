@@ -13,7 +13,7 @@ use crate::support::{
 use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
-    Bucket, Claim, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, Members,
+    Bucket, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, MapStatus, Members,
     NodeRevision, Rejoin, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS, Version,
 };
 
@@ -320,7 +320,7 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
 
 #[test]
 fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
-    let starting = Identity { claim: Claim::Starting, ..member() };
+    let starting = Identity { map_status: MapStatus::Starting, ..member() };
     for (peer, withholds) in [(member(), false), (isolated_member(), true), (starting, true)] {
         let mut twin = store_with(2, &values("old", 3));
         let mut restored = restore(&save(&mut twin), 3);
@@ -422,7 +422,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
 
     for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
         let identity = identity_at(&mut rejoin, uptime_ms);
-        let starting = Identity { claim: Claim::Starting, ..isolated_member() };
+        let starting = Identity { map_status: MapStatus::Starting, ..isolated_member() };
         let summary =
             exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
         rejoin.record_exchange(

@@ -34,7 +34,7 @@ serving() {
     mutation "serving pods: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::serving_pods
 }
 claim() {
-    mutation "claims: $1" "src/core/$2" "${@:3}" --test core_tests exchange::claims
+    mutation "claims: $1" "src/core/$2" "${@:3}" --test core_tests exchange::map_status
 }
 degraded() {
     mutation "degraded: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::degraded

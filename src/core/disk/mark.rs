@@ -11,7 +11,7 @@
 use super::contents::read_line;
 use super::volume::Volume;
 use crate::core::gossip::{Lifecycle, Loaded};
-use crate::core::wire::Claim;
+use crate::core::wire::MapStatus;
 use std::io::{self, BufReader, Write};
 
 const MARK: &str = ".unready";
@@ -35,9 +35,9 @@ pub enum Worth {
 
 impl Worth {
     pub fn of(lifecycle: &Lifecycle, uptime_ms: u64, wall_ms: u64) -> Self {
-        match lifecycle.claim(uptime_ms) {
-            Claim::Degraded { left_ms } => Self::Degraded { until_ms: wall_ms + left_ms },
-            Claim::Whole => Self::Map,
+        match lifecycle.map_status(uptime_ms) {
+            MapStatus::Degraded { left_ms } => Self::Degraded { until_ms: wall_ms + left_ms },
+            MapStatus::Whole => Self::Map,
             _ if lifecycle.is_ready() => Self::Unproven,
             _ => Self::Unready,
         }

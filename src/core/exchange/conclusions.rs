@@ -12,7 +12,7 @@ use super::room::Room;
 use super::summary::{Completeness, PushAgreement, Summary};
 use super::turn::{Gaps, Omission};
 use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, SeenRevision, Store};
-use crate::core::wire::{Claim, Closing, Dialect};
+use crate::core::wire::{Closing, Dialect, MapStatus};
 
 /// The clocks at the hello.
 #[derive(Clone, Copy, Default)]
@@ -151,7 +151,7 @@ impl Conclusions<'_> {
 
         // A degraded group has no better copy, so a degraded peer is enough to show that we lack no
         // record.
-        let is_degraded = matches!(self.summary.claim_of_peer(), Claim::Degraded { .. });
+        let is_degraded = matches!(self.summary.map_status_of_peer(), MapStatus::Degraded { .. });
         if has_caught_up || (is_degraded && self.summary.has_all_of_peer) {
             let may_lack_the_same =
                 self.summary.peer_is_full || self.identity.lacks_entries_of_others;
@@ -161,7 +161,7 @@ impl Conclusions<'_> {
 
     /// A roll-out must not replace a pod by one that has no room for its values.
     fn conclude_whether_outgrown(&mut self, store: &mut Store) {
-        let is_peer_waiting = self.summary.peer_claim == Some(Claim::Starting);
+        let is_peer_waiting = self.summary.peer_map_status == Some(MapStatus::Starting);
         self.summary.is_peer_stalled = is_peer_waiting && self.room.is_peer_outgrown(store);
 
         let larger_peer = self.room.larger_peer(store).filter(|_| self.gaps.we_will_lack);
@@ -170,8 +170,8 @@ impl Conclusions<'_> {
         // The peer leaves its tombstones out unasked, so the store may have refused nothing itself.
         store.record_refused(0);
 
-        let claim = self.summary.claim_of_peer();
-        let is_peer_serving = matches!(claim, Claim::Whole | Claim::Degraded { .. })
+        let map_status = self.summary.map_status_of_peer();
+        let is_peer_serving = matches!(map_status, MapStatus::Whole | MapStatus::Degraded { .. })
             && !self.summary.peer_is_draining;
         let lacks_values = store.totals().value_bytes() < peer_size.value_bytes;
         if is_peer_serving && lacks_values && !self.identity.is_guest {

@@ -1,7 +1,7 @@
 //! What a node tells a peer about itself in an exchange, and which records it therefore holds back.
 
 use crate::core::store::{Entry, NodeRevision, Store, Version};
-use crate::core::wire::Claim;
+use crate::core::wire::MapStatus;
 use std::net::IpAddr;
 
 /// How this node presents itself in an exchange. A node gets it from
@@ -30,7 +30,7 @@ pub struct Identity {
     /// ones are never taken for deleted.
     pub confirmed_up_to: Option<Version>,
     pub tombstone_ttl_ms: u64,
-    pub claim: Claim,
+    pub map_status: MapStatus,
     /// Whether the node only visits the group, and so holds nothing for its peers.
     pub is_guest: bool,
     pub push: PushSupport,
@@ -59,7 +59,7 @@ impl Identity {
     /// Whether the store has to stay empty, since a store that has changed cannot take up the files
     /// any more. Only the whole map is worth that.
     pub(super) fn keeps_room_for_files(&self) -> bool {
-        self.claim == Claim::Unread && !self.is_calling_map_holder
+        self.map_status == MapStatus::Unread && !self.is_calling_map_holder
     }
 
     /// Whether the entry is a value from before our isolation, which must not spread yet.

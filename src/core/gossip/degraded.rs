@@ -15,7 +15,7 @@
 use super::group;
 use super::member::{Member, Process, Release};
 use super::members::Members;
-use crate::core::wire::Claim;
+use crate::core::wire::MapStatus;
 
 /// After this time a node stops saying that keys may be missing: the pods that had them will not
 /// come back.
@@ -97,9 +97,9 @@ impl Degraded {
     /// The state inherited from the peer that was degraded first, among the peers that are still
     /// degraded and whose stores the node has fetched.
     pub fn of_peers(members: &Members, now_ms: u64) -> Option<Self> {
-        let states = fetched_processes(members).filter_map(|process| match process.claim {
-            Claim::Degraded { left_ms } => Some(Self::inherit(left_ms, process.responded_ms)),
-            Claim::Starting | Claim::Unread | Claim::Whole => None,
+        let states = fetched_processes(members).filter_map(|process| match process.map_status {
+            MapStatus::Degraded { left_ms } => Some(Self::inherit(left_ms, process.responded_ms)),
+            MapStatus::Starting | MapStatus::Unread | MapStatus::Whole => None,
         });
         states
             .filter(|degraded| degraded.left_ms(now_ms) > 0)
@@ -176,7 +176,7 @@ impl Degraded {
             // A peer of an older release may claim the map only because it has fetched our store.
             Release::Unknown | Release::Earlier => self.cause().is_none(),
         };
-        peer.claim == Claim::Whole && is_believable
+        peer.map_status == MapStatus::Whole && is_believable
     }
 }
 
@@ -207,7 +207,7 @@ fn misses_serving_pod(members: &Members) -> bool {
 }
 
 fn has_unread_files(members: &Members) -> bool {
-    fetched_processes(members).any(|process| process.claim == Claim::Unread)
+    fetched_processes(members).any(|process| process.map_status == MapStatus::Unread)
 }
 
 /// The processes whose stores this node has fetched, even if they are unavailable by now.

@@ -7,7 +7,7 @@
 use super::member::{Member, Process};
 use super::members::{Members, unlisted_ms};
 use crate::core::store::Size;
-use crate::core::wire::Claim;
+use crate::core::wire::MapStatus;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
@@ -146,7 +146,9 @@ pub(super) fn unreached_serving(members: &Members) -> impl Iterator<Item = Socke
 /// Whether a listed pod that has the map responds.
 pub(super) fn is_map_in_reach(members: &Members) -> bool {
     let responding = members.listed().filter(|member| member.is_alive());
-    responding.filter_map(|member| member.process.as_ref()).any(|peer| peer.claim == Claim::Whole)
+    responding
+        .filter_map(|member| member.process.as_ref())
+        .any(|peer| peer.map_status == MapStatus::Whole)
 }
 
 /// The largest known clock offset of a listed peer, or 0.

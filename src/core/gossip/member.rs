@@ -18,7 +18,7 @@
 
 use crate::core::exchange::{PushAgreement, Summary};
 use crate::core::store::{Holder, KnownToHave, Size};
-use crate::core::wire::Claim;
+use crate::core::wire::MapStatus;
 use std::net::SocketAddr;
 
 /// An address counts as dead after this many failures in a row.
@@ -222,7 +222,7 @@ impl Member {
         self.back_off.reset();
         self.asked.revision = self.asked.revision.max(summary.revision);
         self.has_caught_up |=
-            matches!(summary.claim_of_peer(), Claim::Whole | Claim::Degraded { .. });
+            matches!(summary.map_status_of_peer(), MapStatus::Whole | MapStatus::Degraded { .. });
 
         self.push = summary.push;
         match summary.push {
@@ -409,7 +409,7 @@ pub struct Process {
     pub(super) is_younger: Option<bool>,
     /// When the process last responded, and what it claimed then.
     pub(super) responded_ms: u64,
-    pub(super) claim: Claim,
+    pub(super) map_status: MapStatus,
     /// Whether it said then that it is full.
     is_full: bool,
     /// See [`Summary::reported_holder`].
@@ -478,7 +478,7 @@ impl Process {
     /// Records what only an exchange that we opened can show. `call` is its number.
     pub(super) fn record_response(&mut self, call: u64, summary: &Summary, now_ms: u64) {
         self.responded_ms = now_ms;
-        self.claim = summary.claim_of_peer();
+        self.map_status = summary.map_status_of_peer();
         self.is_full = summary.peer_is_full;
         self.holder = summary.reported_holder;
         self.outgrown_size = summary.outgrown_by;
@@ -487,7 +487,7 @@ impl Process {
         self.has_given_all = summary.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 
-        if summary.peer_claim.is_some() {
+        if summary.peer_map_status.is_some() {
             self.release = Release::Current;
         } else if self.release == Release::Unknown && summary.push != PushAgreement::Undecided {
             self.release = Release::Earlier;

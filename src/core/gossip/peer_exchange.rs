@@ -7,7 +7,7 @@
 use super::member::Member;
 use super::members::Members;
 use crate::core::exchange::{Exchange, Identity, ResponderTrust};
-use crate::core::wire::{Claim, Extension, MAX_SILENT_ADDRESSES};
+use crate::core::wire::{Extension, MAX_SILENT_ADDRESSES, MapStatus};
 use std::net::SocketAddr;
 
 /// Completes the identity of a node that is about to call `peer`.
@@ -41,7 +41,8 @@ pub(super) fn complete_identity(
     let mut other_pods = members.listed().filter(|pod| pod.address != peer);
     Identity {
         trust,
-        is_calling_map_holder: process.is_some_and(|process| process.claim == Claim::Whole),
+        is_calling_map_holder: process
+            .is_some_and(|process| process.map_status == MapStatus::Whole),
         are_other_pods_full: other_pods.all(|pod| pod.is_full() || pod.is_draining()),
         lacks_entries_of_others: members.with_excess().any(|other| other != peer),
         silent_peers: nameable.take(MAX_SILENT_ADDRESSES).map(|address| address.ip()).collect(),

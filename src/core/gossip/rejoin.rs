@@ -194,7 +194,7 @@ impl Rejoin {
             is_isolated: self.is_isolated(now),
             confirmed_up_to: self.confirmed_up_to,
             tombstone_ttl_ms: self.settings.tombstone_ttl_ms,
-            claim: lifecycle.claim(now.uptime_ms),
+            map_status: lifecycle.map_status(now.uptime_ms),
             is_guest: lifecycle.is_guest(),
             trust: ResponderTrust::Trusted,
             ..Identity::default()

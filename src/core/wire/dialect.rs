@@ -146,7 +146,7 @@ impl Dialect {
 
     /// Whether this exchange can carry `?map`. A new pod needs that line in its very first
     /// exchange, and a connection may never get a second one.
-    fn carries_claim(&self) -> bool {
+    fn carries_map_status(&self) -> bool {
         self.has_extensions() || self.initiator_startings > 1
     }
 
@@ -222,8 +222,8 @@ impl Dialect {
             Message::Keeps(ms) => self.hear_keeps(ms, mark),
             Message::At(revision) => self.earlier_at = self.last_at.replace(revision),
 
-            claim @ Message::Extension(Extension::Map(_)) if self.carries_claim() => {
-                return Heard::Plain(claim);
+            map_status @ Message::Extension(Extension::Map(_)) if self.carries_map_status() => {
+                return Heard::Plain(map_status);
             }
             marks @ Message::Extension(Extension::Marks(_)) => {
                 self.peer_keeps_marks = true;
@@ -337,7 +337,7 @@ impl Dialect {
     /// Whether this exchange can carry the optional line by now.
     pub fn carries(&self, extension: &Extension) -> bool {
         match extension {
-            Extension::Map(_) => self.carries_claim(),
+            Extension::Map(_) => self.carries_map_status(),
             _ => self.has_extensions() || (self.peer_keeps_marks && extension.may_follow_marks()),
         }
     }

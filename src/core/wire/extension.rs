@@ -27,7 +27,7 @@ pub enum Extension {
     /// Unix millisecond UNTIL, because one of its peers runs an older release.
     Legacy(u64),
     /// `?map CLAIM`: whether the responder has the whole map.
-    Map(Claim),
+    Map(MapStatus),
     /// `?silent ADDRESS …`: these pods have not answered the initiator. It asks whether they have
     /// left.
     Silent(Vec<IpAddr>),
@@ -49,7 +49,7 @@ pub enum Extension {
 
 /// What a node says of its copy of the map. With any claim but `Whole` it also says `starting`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Claim {
+pub enum MapStatus {
     /// `starting`: the node knows of no map but what it holds.
     #[default]
     Starting,
@@ -77,7 +77,7 @@ impl Extension {
             "?name" => (words.name().map(Self::Name), "?name NAME"),
             "?uptime" => (words.number().map(Self::Uptime), "?uptime MS"),
             "?legacy" => (words.number().map(Self::Legacy), "?legacy UNTIL"),
-            "?map" => (parse_claim(words).map(Self::Map), "?map CLAIM"),
+            "?map" => (parse_map_status(words).map(Self::Map), "?map CLAIM"),
             "?silent" => {
                 let addresses = words.remaining(MAX_SILENT_ADDRESSES, parse_address);
                 (addresses.map(Self::Silent), "?silent ADDRESS …")
@@ -93,12 +93,12 @@ impl Extension {
     }
 }
 
-fn parse_claim(words: &mut Words<'_>) -> Option<Claim> {
+fn parse_map_status(words: &mut Words<'_>) -> Option<MapStatus> {
     match words.text()? {
-        "starting" => Some(Claim::Starting),
-        "unread" => Some(Claim::Unread),
-        "doubted" => Some(Claim::Degraded { left_ms: words.number()? }),
-        "whole" => Some(Claim::Whole),
+        "starting" => Some(MapStatus::Starting),
+        "unread" => Some(MapStatus::Unread),
+        "doubted" => Some(MapStatus::Degraded { left_ms: words.number()? }),
+        "whole" => Some(MapStatus::Whole),
         _ => None,
     }
 }
@@ -135,10 +135,10 @@ impl fmt::Display for Extension {
             Self::Name(name) => write!(f, "?name {name}"),
             Self::Uptime(ms) => write!(f, "?uptime {ms}"),
             Self::Legacy(until_ms) => write!(f, "?legacy {until_ms}"),
-            Self::Map(Claim::Starting) => f.write_str("?map starting"),
-            Self::Map(Claim::Unread) => f.write_str("?map unread"),
-            Self::Map(Claim::Degraded { left_ms }) => write!(f, "?map doubted {left_ms}"),
-            Self::Map(Claim::Whole) => f.write_str("?map whole"),
+            Self::Map(MapStatus::Starting) => f.write_str("?map starting"),
+            Self::Map(MapStatus::Unread) => f.write_str("?map unread"),
+            Self::Map(MapStatus::Degraded { left_ms }) => write!(f, "?map doubted {left_ms}"),
+            Self::Map(MapStatus::Whole) => f.write_str("?map whole"),
             Self::Silent(addresses) => {
                 f.write_str("?silent")?;
                 addresses.iter().try_for_each(|address| write!(f, " {address}"))

@@ -5,7 +5,9 @@ use crate::support::{
     FRESH, WALL_MS, call, contents, exchange_as, isolated_member, member, seen, store, store_with,
     values,
 };
-use gossip_sidecar::{Bucket, Claim, Exchange, Identity, Message, Next, Refusal, ResponderTrust};
+use gossip_sidecar::{
+    Bucket, Exchange, Identity, MapStatus, Message, Next, Refusal, ResponderTrust,
+};
 
 #[test]
 fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
@@ -38,7 +40,7 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         let is_trusted = trust == ResponderTrust::Trusted;
         let mut ours = store(1);
         let mut theirs = store_with(2, &values("key", 30));
-        let newcomer = Identity { trust, claim: Claim::Starting, ..member() };
+        let newcomer = Identity { trust, map_status: MapStatus::Starting, ..member() };
 
         let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
         let summary = outcome.initiator;

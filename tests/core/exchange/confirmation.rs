@@ -3,7 +3,7 @@
 use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, member, store, store_with, values,
 };
-use gossip_sidecar::{Claim, Identity};
+use gossip_sidecar::{Identity, MapStatus};
 use std::ops::ControlFlow;
 
 #[test]
@@ -54,14 +54,14 @@ fn what_is_ordinary_is_not_said() {
 
 #[test]
 fn both_sides_say_that_they_are_starting() {
-    let starting = || Identity { claim: Claim::Starting, ..member() };
+    let starting = || Identity { map_status: MapStatus::Starting, ..member() };
     for (initiator_is, responder_is) in
         [(starting(), member()), (member(), starting()), (starting(), starting())]
     {
         let mut initiator = store(1);
         let mut responder = store_with(2, &values("key", 30));
-        let initiator_starts = initiator_is.claim == Claim::Starting;
-        let responder_starts = responder_is.claim == Claim::Starting;
+        let initiator_starts = initiator_is.map_status == MapStatus::Starting;
+        let responder_starts = responder_is.map_status == MapStatus::Starting;
 
         let outcome =
             exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL_MS);

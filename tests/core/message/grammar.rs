@@ -3,7 +3,7 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::{
-    Bucket, Claim, Extension, FAN_OUT, Hello, Item, Message, NodeRevision, ReadError, Refusal,
+    Bucket, Extension, FAN_OUT, Hello, Item, MapStatus, Message, NodeRevision, ReadError, Refusal,
     Size, Subtree, Version, WIRE_VERSIONS,
 };
 
@@ -51,10 +51,13 @@ fn the_text_of_each_message_is_pinned() {
         (Message::Extension(Extension::Push(0)), b"?news 0\n"),
         (Message::Extension(Extension::Name("shop-1".into())), b"?name shop-1\n"),
         (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
-        (Message::Extension(Extension::Map(Claim::Starting)), b"?map starting\n"),
-        (Message::Extension(Extension::Map(Claim::Unread)), b"?map unread\n"),
-        (Message::Extension(Extension::Map(Claim::Degraded { left_ms: 9 })), b"?map doubted 9\n"),
-        (Message::Extension(Extension::Map(Claim::Whole)), b"?map whole\n"),
+        (Message::Extension(Extension::Map(MapStatus::Starting)), b"?map starting\n"),
+        (Message::Extension(Extension::Map(MapStatus::Unread)), b"?map unread\n"),
+        (
+            Message::Extension(Extension::Map(MapStatus::Degraded { left_ms: 9 })),
+            b"?map doubted 9\n",
+        ),
+        (Message::Extension(Extension::Map(MapStatus::Whole)), b"?map whole\n"),
         (
             Message::Extension(Extension::Silent(vec![[10, 0, 0, 1].into(), [10, 0, 0, 2].into()])),
             b"?silent 10.0.0.1 10.0.0.2\n",

@@ -3,37 +3,50 @@
 use crate::support::{
     WALL_MS, exchange_as, isolated_member, member, store, store_with, value, values,
 };
-use gossip_sidecar::{Claim, Identity, Version};
+use gossip_sidecar::{Identity, MapStatus, Version};
 
 #[test]
-fn an_initiator_without_the_map_hears_the_claim_even_in_a_connections_first_exchange() {
-    let claims = [Claim::Starting, Claim::Unread, Claim::Degraded { left_ms: 7 }, Claim::Whole];
-    for (claim, protocol_version) in claims.into_iter().flat_map(|claim| [(claim, 1), (claim, 2)]) {
-        let newcomer = Identity { protocol_version, claim: Claim::Starting, ..member() };
-        let responder = Identity { claim, ..member() };
+fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first_exchange() {
+    let statuses = [
+        MapStatus::Starting,
+        MapStatus::Unread,
+        MapStatus::Degraded { left_ms: 7 },
+        MapStatus::Whole,
+    ];
+    for (map_status, protocol_version) in
+        statuses.into_iter().flat_map(|map_status| [(map_status, 1), (map_status, 2)])
+    {
+        let newcomer = Identity { protocol_version, map_status: MapStatus::Starting, ..member() };
+        let responder = Identity { map_status, ..member() };
 
         let summary =
             exchange_as((&mut store(1), newcomer), (&mut store(2), responder), WALL_MS).initiator;
 
-        assert_eq!((summary.peer_claim, summary.claim_of_peer()), (Some(claim), claim));
+        assert_eq!(
+            (summary.peer_map_status, summary.map_status_of_peer()),
+            (Some(map_status), map_status)
+        );
         assert!(summary.has_all_of_peer);
-        assert_eq!(summary.has_caught_up, claim == Claim::Whole);
+        assert_eq!(summary.has_caught_up, map_status == MapStatus::Whole);
     }
 }
 
 #[test]
 fn an_initiator_that_may_run_the_first_release_hears_no_optional_line() {
     let caller = Identity { protocol_version: 1, ..member() };
-    let responder = Identity { claim: Claim::Degraded { left_ms: 7 }, ..member() };
+    let responder = Identity { map_status: MapStatus::Degraded { left_ms: 7 }, ..member() };
 
     let summary =
         exchange_as((&mut store(1), caller), (&mut store(2), responder), WALL_MS).initiator;
-    assert_eq!((summary.peer_claim, summary.claim_of_peer()), (None, Claim::Starting));
+    assert_eq!(
+        (summary.peer_map_status, summary.map_status_of_peer()),
+        (None, MapStatus::Starting)
+    );
 }
 
 #[test]
 fn a_node_with_unread_files_takes_records_only_in_a_call_to_a_peer_that_has_the_map() {
-    let unread = Identity { claim: Claim::Unread, ..member() };
+    let unread = Identity { map_status: MapStatus::Unread, ..member() };
     let mut ours = store(1);
     let mut theirs = store_with(2, &values("key", 30));
     let _ = theirs.put("fresh", Vec::new(), None, WALL_MS);
