@@ -427,7 +427,7 @@ impl Node {
         }
 
         let peers = self.state.members.addresses();
-        if self.state.identity(self.now).is_isolated || !self.state.lifecycle.has_map() {
+        if self.state.params(self.now).is_isolated || !self.state.lifecycle.has_map() {
             return peers;
         }
         fastrand::choice(peers).into_iter().collect()
@@ -443,12 +443,12 @@ impl Node {
 
     fn begin_call(&mut self, peer: SocketAddr, previous: Option<Exchange>) -> Exchange {
         let Self { store, state, now, .. } = self;
-        let (mut identity, known_to_peer) = state.prepare_call(peer, *now);
+        let (mut params, known_to_peer) = state.prepare_call(peer, *now);
 
         let previous = previous.map(|exchange| exchange.summary());
-        identity.protocol_version = previous.map_or(1, |summary| summary.next_protocol_version);
-        identity.marks_told = previous.and_then(|summary| summary.marks_told);
-        Exchange::initiate(identity, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
+        params.protocol_version = previous.map_or(1, |summary| summary.next_protocol_version);
+        params.marks_told = previous.and_then(|summary| summary.marks_told);
+        Exchange::initiate(params, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
     }
 
     fn end_call(&mut self, peer: SocketAddr, exchange: &Exchange) {
@@ -465,7 +465,7 @@ impl Node {
     }
 
     fn begin_answer(&mut self) -> Exchange {
-        Exchange::respond(self.state.identity(self.now))
+        Exchange::respond(self.state.params(self.now))
     }
 
     fn end_answer(&mut self, caller: IpAddr, exchange: &Exchange) {

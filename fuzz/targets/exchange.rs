@@ -5,7 +5,7 @@
 
 use gossip_sidecar::push::PushReader;
 use gossip_sidecar::{
-    Entry, Exchange, ExchangeKind, FULL_TURN_BYTES, Fresh, Identity, KnownToHave,
+    Entry, Exchange, ExchangeKind, ExchangeParams, FULL_TURN_BYTES, Fresh, KnownToHave,
     MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, MapStatus, Message, Next, PushSupport,
     ResponderTrust, Store, Summary, Version, WIRE_VERSIONS,
 };
@@ -72,8 +72,8 @@ impl Scene {
     }
 }
 
-fn identity(is_isolated: bool) -> Identity {
-    Identity {
+fn params(is_isolated: bool) -> ExchangeParams {
+    ExchangeParams {
         protocol_version: *WIRE_VERSIONS.end(),
         cluster: "default".into(),
         uptime_ms: 0,
@@ -83,7 +83,7 @@ fn identity(is_isolated: bool) -> Identity {
         map_status: if is_isolated { MapStatus::Starting } else { MapStatus::Whole },
         trust: ResponderTrust::Trusted,
         push: PushSupport::Offered,
-        ..Identity::default()
+        ..ExchangeParams::default()
     }
 }
 
@@ -125,7 +125,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
     let mut exchange = if scene.is_initiator {
         let kind = ExchangeKind::Push { height: 3 };
         let mut exchange = Exchange::initiate(
-            identity(scene.is_isolated),
+            params(scene.is_isolated),
             store,
             WALL_MS,
             kind,
@@ -134,7 +134,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
         assert_ne!(speak(&mut exchange, store), Next::Over);
         exchange
     } else {
-        Exchange::respond(identity(scene.is_isolated))
+        Exchange::respond(params(scene.is_isolated))
     };
 
     while let Ok(message) = Message::read(&mut input) {
@@ -171,7 +171,7 @@ fn read_pushes(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry>
         }
         let verdict = reader.receive(
             store,
-            &identity(scene.is_isolated),
+            &params(scene.is_isolated),
             message,
             Fresh::IN_A_TEST,
             WALL_MS,
@@ -251,7 +251,7 @@ fn assert_can_be_passed_on(ours: &mut Store, records: &[Entry]) {
 /// An exchange of two nodes that keep to the protocol, after which each has what the other had.
 fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
     let is_isolated = false;
-    let member = identity(is_isolated);
+    let member = params(is_isolated);
     let asking = Exchange::initiate(
         member.clone(),
         initiator,

@@ -7,14 +7,15 @@
 use crate::simulator::addresses::to_address;
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{
-    WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, identity_at,
-    isolated_member, keys_in, member, new_rejoin, store, store_with, tombstone, value, values,
+    WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, keys_in,
+    member, new_rejoin, params_at, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
-    Bucket, Completeness, Identity, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, MapStatus, Members,
-    NodeRevision, Rejoin, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS, Version,
+    Bucket, Completeness, ExchangeParams, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, MapStatus,
+    Members, NodeRevision, Rejoin, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS,
+    Version,
 };
 
 /// A node that has started from a snapshot.
@@ -33,9 +34,9 @@ impl Restored {
         self.call(peer, member())
     }
 
-    fn call(&mut self, peer: &mut Store, peer_identity: Identity) -> Summary {
-        let identity = identity_at(&mut self.rejoin, 0);
-        exchange_as((&mut self.store, identity), (peer, peer_identity), WALL_MS).initiator
+    fn call(&mut self, peer: &mut Store, peer_params: ExchangeParams) -> Summary {
+        let params = params_at(&mut self.rejoin, 0);
+        exchange_as((&mut self.store, params), (peer, peer_params), WALL_MS).initiator
     }
 
     fn rejoin_and_record(&mut self, members: &mut Members, peer: &mut Store) -> Summary {
@@ -284,7 +285,7 @@ fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
         );
     }
 
-    let called = identity_at(&mut restored.rejoin, 0);
+    let called = params_at(&mut restored.rejoin, 0);
     exchange_as((&mut witness, member()), (&mut restored.store, called), WALL_MS);
     assert_eq!(restored.rejoin(&mut witness).purged, 1);
 
@@ -320,7 +321,7 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
 
 #[test]
 fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
-    let starting = Identity { map_status: MapStatus::Starting, ..member() };
+    let starting = ExchangeParams { map_status: MapStatus::Starting, ..member() };
     for (peer, withholds) in [(member(), false), (isolated_member(), true), (starting, true)] {
         let mut twin = store_with(2, &values("old", 3));
         let mut restored = restore(&save(&mut twin), 3);
@@ -328,7 +329,7 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
         restored.record(&mut Members::default(), &summary);
 
         assert!(summary.is_complete());
-        assert_eq!(identity_at(&mut restored.rejoin, 0).withholds_up_to.is_some(), withholds);
+        assert_eq!(params_at(&mut restored.rejoin, 0).withholds_up_to.is_some(), withholds);
     }
 }
 
@@ -371,8 +372,8 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
     for uptime_ms in [0, 3_600_000] {
         // Each caller knows only the former process.
         let (_, mut witness) = node_and_witness(3);
-        let identity = identity_at(&mut rejoin, uptime_ms);
-        let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
+        let params = params_at(&mut rejoin, uptime_ms);
+        let outcome = exchange_as((&mut witness, member()), (&mut restored, params), WALL_MS);
         rejoin.record_exchange(
             &mut Members::default(),
             &LoneLookUps::default(),
@@ -406,7 +407,8 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
     witness.purge("old-0");
     let _ = node.put("too large", vec![0; 2_000], None, WALL_MS + 1_000);
     let Restored { store: mut restored, mut rejoin } = restore(&save(&mut node), 3);
-    let ours = (&mut restored, Identity { withholds_up_to: None, ..identity_at(&mut rejoin, 0) });
+    let ours =
+        (&mut restored, ExchangeParams { withholds_up_to: None, ..params_at(&mut rejoin, 0) });
     let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
 
     assert_eq!((summary.purged, summary.is_complete(), summary.has_caught_up), (1, false, false));
@@ -421,10 +423,10 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
     let mut newcomer = store(4);
 
     for (uptime_ms, keys_sent) in [(60_000, 0), (64_000, 0), (65_000, 3)] {
-        let identity = identity_at(&mut rejoin, uptime_ms);
-        let starting = Identity { map_status: MapStatus::Starting, ..isolated_member() };
+        let params = params_at(&mut rejoin, uptime_ms);
+        let starting = ExchangeParams { map_status: MapStatus::Starting, ..isolated_member() };
         let summary =
-            exchange_as((&mut restored, identity), (&mut newcomer, starting), WALL_MS).initiator;
+            exchange_as((&mut restored, params), (&mut newcomer, starting), WALL_MS).initiator;
         rejoin.record_exchange(
             &mut members,
             &LoneLookUps::default(),
@@ -436,10 +438,10 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
         assert_eq!(newcomer.live(), keys_sent);
     }
 
-    let identity = identity_at(&mut rejoin, 600_000);
-    let outcome = exchange_as((&mut witness, member()), (&mut restored, identity), WALL_MS);
+    let params = params_at(&mut rejoin, 600_000);
+    let outcome = exchange_as((&mut witness, member()), (&mut restored, params), WALL_MS);
     assert!(outcome.transcript().contains("cut 00000001") && witness.entry("old-0").is_none());
-    assert!(!identity_at(&mut rejoin, 660_000).is_isolated);
+    assert!(!params_at(&mut rejoin, 660_000).is_isolated);
 }
 
 #[test]

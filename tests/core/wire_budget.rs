@@ -5,7 +5,7 @@
 //! which then shows the whole table.
 
 use crate::support::*;
-use gossip_sidecar::{Bucket, Identity, RECENT_FOR_MS, Store, WIRE_VERSIONS, key_hash};
+use gossip_sidecar::{Bucket, ExchangeParams, RECENT_FOR_MS, Store, WIRE_VERSIONS, key_hash};
 use std::fmt::Write;
 
 /// The most payload of an exchange between equal stores, both ways.
@@ -302,7 +302,8 @@ fn idle_exchanges_stay_within_budget_in_each_version_of_the_protocol() {
     // Many exchanges, because about one in 64 carries an additional `check` line.
     for version in WIRE_VERSIONS.flat_map(|version| [version; 1_000]) {
         pair.wall_ms += 1;
-        let initiator = (&mut pair.initiator, Identity { protocol_version: version, ..member() });
+        let initiator =
+            (&mut pair.initiator, ExchangeParams { protocol_version: version, ..member() });
         let idle = exchange_as(initiator, (&mut pair.responder, member()), pair.wall_ms);
 
         assert_eq!(idle.round_trips(), 1);

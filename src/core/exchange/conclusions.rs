@@ -6,8 +6,8 @@
 //! which the responder had all our entries. [`super::isolation`] uses receipts to prove that a key
 //! was deleted.
 
-use super::identity::{Identity, PushSupport};
 use super::isolation::Evidence;
+use super::params::{ExchangeParams, PushSupport};
 use super::room::Room;
 use super::summary::{Completeness, PushAgreement, Summary};
 use super::turn::{Gaps, Omission};
@@ -26,7 +26,7 @@ pub(super) struct Began {
 /// How an exchange has gone, and the summary into which the conclusions go.
 pub(super) struct Conclusions<'a> {
     pub summary: &'a mut Summary,
-    pub identity: &'a Identity,
+    pub params: &'a ExchangeParams,
     pub dialect: &'a Dialect,
     pub gaps: Gaps,
     pub began: Began,
@@ -64,7 +64,7 @@ impl Conclusions<'_> {
             taken: self.summary.taken,
             revision_at_hello: says_revision.then_some(self.summary.revision),
             final_revision: gives_receipt.then_some(store.revision()),
-            tombstone_ttl_ms: self.identity.tombstone_ttl_ms,
+            tombstone_ttl_ms: self.params.tombstone_ttl_ms,
             legacy_until_ms: Some(store.expiry.legacy_until_ms()),
         }
     }
@@ -75,7 +75,7 @@ impl Conclusions<'_> {
         self.summary.given = closing.taken;
         self.draw_on_either_side();
 
-        if self.identity.trusts_peer() {
+        if self.params.trusts_peer() {
             self.summary.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
             self.conclude_whether_caught_up(store);
             self.conclude_whether_outgrown(store);
@@ -90,8 +90,7 @@ impl Conclusions<'_> {
         self.summary.next_protocol_version = self.dialect.next_version();
 
         // Pushes are offered in an optional line, which may have to wait for the next exchange.
-        let may_agree_later =
-            self.dialect.is_upgrading() && self.identity.push != PushSupport::None;
+        let may_agree_later = self.dialect.is_upgrading() && self.params.push != PushSupport::None;
         if self.summary.push == PushAgreement::Undecided && !may_agree_later {
             self.summary.push = PushAgreement::Declined;
         }
@@ -105,7 +104,7 @@ impl Conclusions<'_> {
 
     fn lacks_only_room(&self) -> bool {
         let may_await_files =
-            self.identity.keeps_room_for_files() || self.room.is_peer_full_without_size();
+            self.params.keeps_room_for_files() || self.room.is_peer_full_without_size();
         let gravest = self.gaps.ours.max(self.gaps.peers);
         gravest == Omission::ForRoom && self.summary.postponed == 0 && !may_await_files
     }
@@ -141,7 +140,7 @@ impl Conclusions<'_> {
     fn conclude_whether_caught_up(&mut self, store: &mut Store) {
         // A node that purges or withholds entries is recovering from an isolation. Only a complete
         // exchange shows that no deleted keys are left in its store.
-        let is_rejoining = self.summary.purged > 0 || self.identity.withholds_up_to.is_some();
+        let is_rejoining = self.summary.purged > 0 || self.params.withholds_up_to.is_some();
         let may_hold_deleted_keys = is_rejoining && !self.summary.is_complete();
 
         self.summary.has_all_of_peer = !self.gaps.we_will_lack && !may_hold_deleted_keys;
@@ -154,7 +153,7 @@ impl Conclusions<'_> {
         let is_degraded = matches!(self.summary.map_status_of_peer(), MapStatus::Degraded { .. });
         if has_caught_up || (is_degraded && self.summary.has_all_of_peer) {
             let may_lack_the_same =
-                self.summary.peer_is_full || self.identity.lacks_entries_of_others;
+                self.summary.peer_is_full || self.params.lacks_entries_of_others;
             store.clear_full_flag(may_lack_the_same);
         }
     }
@@ -174,7 +173,7 @@ impl Conclusions<'_> {
         let is_peer_serving = matches!(map_status, MapStatus::Whole | MapStatus::Degraded { .. })
             && !self.summary.peer_is_draining;
         let lacks_values = store.totals().value_bytes() < peer_size.value_bytes;
-        if is_peer_serving && lacks_values && !self.identity.is_guest {
+        if is_peer_serving && lacks_values && !self.params.is_guest {
             self.summary.outgrown_by = Some(peer_size);
         }
     }
@@ -211,14 +210,14 @@ impl Conclusions<'_> {
 
         // A full peer cannot pass on the tombstones that it had no room for. So it will do only if
         // there is no better one.
-        let is_best_peer = is_confirmed || (is_replica && self.identity.are_other_pods_full);
+        let is_best_peer = is_confirmed || (is_replica && self.params.are_other_pods_full);
         self.summary.keeps_in_touch_despite_room = self.summary.lacks_only_room && is_best_peer;
         if !is_confirmed && !self.summary.keeps_in_touch_despite_room {
             return;
         }
 
         // Two isolated nodes may be cut off together, and then cannot pass a tombstone on.
-        let are_both_isolated = self.identity.is_isolated && self.summary.peer_is_isolated;
+        let are_both_isolated = self.params.is_isolated && self.summary.peer_is_isolated;
         if !are_both_isolated {
             store.expiry.record_all_delivered(self.began.uptime_ms);
         }

@@ -6,7 +6,7 @@
 //! evidence: its version vector in `seen` lines, and its expiry marks. From those, [`Had`] tells
 //! which of the values that the peer lacks were deleted.
 
-use super::identity::{Identity, Role};
+use super::params::{ExchangeParams, Role};
 use super::turn::Turn;
 use crate::core::store::{Entry, ExpiryMarks, Had, MAX_RECEIPTS, MAX_SEEN, SeenRevision, Store};
 use crate::core::wire::{Dialect, Message, write_seen};
@@ -25,13 +25,13 @@ pub(super) struct Evidence {
     peer_marks: Option<ExpiryMarks>,
 }
 
-pub(super) fn say_if_isolated(identity: &Identity, store: &Store, turn: &mut Turn) {
-    if !identity.is_isolated {
+pub(super) fn say_if_isolated(params: &ExchangeParams, store: &Store, turn: &mut Turn) {
+    if !params.is_isolated {
         return;
     }
 
     // A former process of this pod or a witness can complete the proof.
-    if let Some(former) = identity.former_ids.first() {
+    if let Some(former) = params.former_ids.first() {
         Dialect::write_request_for_all_seen(turn.buffer(), former.node);
     } else if !store.proof.receipts.all().is_empty() {
         Dialect::write_request_for_all_seen(turn.buffer(), store.node());
@@ -57,21 +57,21 @@ pub(super) fn answer_request_for_all_seen(role: Role, store: &Store, turn: &mut 
 }
 
 impl Evidence {
-    pub fn hear_seen(&mut self, identity: &Identity, store: &Store, seen: &[SeenRevision]) {
+    pub fn hear_seen(&mut self, params: &ExchangeParams, store: &Store, seen: &[SeenRevision]) {
         for &item in seen {
             let is_this_process = item.node == store.node();
             let is_about_us = if is_this_process {
                 // A revision that we have not reached is from before this process was reverted.
                 item.revision <= store.revision()
             } else {
-                last_revision_of(identity, store, item.node).is_some()
+                last_revision_of(params, store, item.node).is_some()
                     || store.proof.receipts.implied_by(item.process()).is_some()
             };
 
             if is_about_us && self.about_us.len() < MAX_ITEMS_ABOUT_US {
                 self.about_us.push(item);
             }
-            if !is_this_process && identity.trusts_peer() && self.about_others.len() < MAX_SEEN {
+            if !is_this_process && params.trusts_peer() && self.about_others.len() < MAX_SEEN {
                 self.about_others.push(item);
             }
         }
@@ -87,26 +87,31 @@ impl Evidence {
     }
 
     /// Whether an entry that the peer lacks is a value that was deleted while we were isolated.
-    pub fn was_deleted_at_peer(&self, identity: &Identity, store: &Store, entry: &Entry) -> bool {
-        let was_confirmed = Some(entry.version) <= identity.confirmed_up_to;
-        if !identity.is_isolated || !was_confirmed || entry.is_tombstone() {
+    pub fn was_deleted_at_peer(
+        &self,
+        params: &ExchangeParams,
+        store: &Store,
+        entry: &Entry,
+    ) -> bool {
+        let was_confirmed = Some(entry.version) <= params.confirmed_up_to;
+        if !params.is_isolated || !was_confirmed || entry.is_tombstone() {
             return false;
         }
 
         let proof = &store.proof;
         let had = Had::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
-            last_revision_of(identity, store, node)
+            last_revision_of(params, store, node)
         });
         had.proves_deletion(entry, &proof.marks, self.peer_marks.as_ref())
     }
 }
 
 /// The last revision of this process, or of a former one whose store this process continues.
-fn last_revision_of(identity: &Identity, store: &Store, node: u32) -> Option<u64> {
+fn last_revision_of(params: &ExchangeParams, store: &Store, node: u32) -> Option<u64> {
     if node == store.node() {
         return Some(store.revision());
     }
-    identity.former_ids.iter().find(|former| former.node == node).map(|former| former.revision)
+    params.former_ids.iter().find(|former| former.node == node).map(|former| former.revision)
 }
 
 #[cfg(test)]
@@ -124,15 +129,16 @@ mod tests {
         let confirmed_up_to = Some(entry.version);
 
         for is_isolated in [true, false] {
-            let identity = Identity { is_isolated, confirmed_up_to, ..Identity::default() };
+            let params =
+                ExchangeParams { is_isolated, confirmed_up_to, ..ExchangeParams::default() };
             let mut evidence = Evidence::default();
             assert!(
-                !evidence.was_deleted_at_peer(&identity, &store, entry),
+                !evidence.was_deleted_at_peer(&params, &store, entry),
                 "it may never have had it"
             );
 
             evidence.about_us.push(SeenRevision { node: 1, revision, is_marked: false });
-            assert_eq!(evidence.was_deleted_at_peer(&identity, &store, entry), is_isolated);
+            assert_eq!(evidence.was_deleted_at_peer(&params, &store, entry), is_isolated);
         }
     }
 }

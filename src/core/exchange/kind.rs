@@ -4,7 +4,7 @@
 //! The first turn fits into one packet. An update goes into it either as a whole record, or as a
 //! `recent` line, which only announces the key and the version.
 
-use super::identity::Identity;
+use super::params::ExchangeParams;
 use super::summary::IN_FLIGHT_FOR_MS;
 use super::turn::ONE_PACKET_BYTES;
 use crate::core::store::{Entry, KnownToHave, MAX_RECENT_KEY_BYTES, RECENT_FOR_MS, Store};
@@ -68,7 +68,7 @@ pub(super) fn pack_updates(
     packet: &mut Vec<u8>,
     store: &Store,
     entries: &[&Entry],
-    identity: &Identity,
+    params: &ExchangeParams,
     dialect: &Dialect,
 ) -> Packed {
     let mut later_bytes: usize = entries.iter().map(|entry| announcement_bytes(entry)).sum();
@@ -78,7 +78,7 @@ pub(super) fn pack_updates(
         later_bytes -= announcement_bytes(entry);
 
         // An isolated node's entries may have been deleted elsewhere, so they are compared first.
-        let may_send_whole = !identity.is_isolated && !store.proof.marks.must_precede(entry);
+        let may_send_whole = !params.is_isolated && !store.proof.marks.must_precede(entry);
         if may_send_whole && try_pack_whole(packet, entry, later_bytes, dialect) {
             packed.whole += 1;
         } else if packet.len() + announcement_bytes(entry) < ONE_PACKET_BYTES {

@@ -6,7 +6,7 @@
 //! An exchange knows no pods but its two. So it only keeps the questions and the answers for its
 //! caller, which has the membership list.
 
-use super::identity::{Identity, ResponderTrust, Role};
+use super::params::{ExchangeParams, ResponderTrust, Role};
 use super::turn::Turn;
 use crate::core::wire::{
     Dialect, Extension, MAX_PEER_ADDRESSES, MAX_SILENT_ADDRESSES, Message, Refusal,
@@ -54,7 +54,7 @@ impl OtherPods {
         }
     }
 
-    /// The responder's answer about the pods in [`Identity::silent_peers`].
+    /// The responder's answer about the pods in [`ExchangeParams::silent_peers`].
     pub fn received_departures(&self) -> &[Extension] {
         &self.departures
     }
@@ -66,12 +66,12 @@ impl OtherPods {
     pub(super) fn hear_peers(
         &mut self,
         role: Role,
-        identity: &Identity,
+        params: &ExchangeParams,
         addresses: Vec<IpAddr>,
     ) -> Result<(), Refusal> {
         self.introductions = match role {
             Role::Responder if addresses.is_empty() => Introductions::Requested,
-            Role::Initiator if asks_for_addresses(identity) => Introductions::Received(addresses),
+            Role::Initiator if asks_for_addresses(params) => Introductions::Received(addresses),
             _ => return Err(Refusal::Grammar),
         };
         Ok(())
@@ -84,10 +84,10 @@ impl OtherPods {
     /// Takes one `?left` for each address that we have asked about, and one `?mixed`.
     pub(super) fn hear_departure(
         &mut self,
-        identity: &Identity,
+        params: &ExchangeParams,
         line: Extension,
     ) -> Result<(), Refusal> {
-        if identity.silent_peers.is_empty() || self.departures.len() > MAX_SILENT_ADDRESSES {
+        if params.silent_peers.is_empty() || self.departures.len() > MAX_SILENT_ADDRESSES {
             return Err(Refusal::Grammar);
         }
 
@@ -127,17 +127,17 @@ impl OtherPods {
 }
 
 /// The initiator's questions, if it has any.
-pub(super) fn ask_about_other_pods(identity: &Identity, dialect: &Dialect, turn: &mut Turn) {
-    if asks_for_addresses(identity) {
+pub(super) fn ask_about_other_pods(params: &ExchangeParams, dialect: &Dialect, turn: &mut Turn) {
+    if asks_for_addresses(params) {
         turn.say(Message::Peers(Vec::new()));
     }
 
-    if !identity.silent_peers.is_empty() {
-        let question = Extension::Silent(identity.silent_peers.clone());
+    if !params.silent_peers.is_empty() {
+        let question = Extension::Silent(params.silent_peers.clone());
         dialect.write_extensions(turn.buffer(), vec![question]);
     }
 }
 
-fn asks_for_addresses(identity: &Identity) -> bool {
-    identity.trust == ResponderTrust::TrustedAndAskedForAddresses
+fn asks_for_addresses(params: &ExchangeParams) -> bool {
+    params.trust == ResponderTrust::TrustedAndAskedForAddresses
 }

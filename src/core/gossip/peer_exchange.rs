@@ -6,17 +6,17 @@
 
 use super::member::Member;
 use super::members::Members;
-use crate::core::exchange::{Exchange, Identity, ResponderTrust};
+use crate::core::exchange::{Exchange, ExchangeParams, ResponderTrust};
 use crate::core::wire::{Extension, MAX_SILENT_ADDRESSES, MapStatus};
 use std::net::SocketAddr;
 
-/// Completes the identity of a node that is about to call `peer`.
-pub(super) fn complete_identity(
-    identity: Identity,
+/// Completes the parameters of a node that is about to call `peer`.
+pub(super) fn complete_params(
+    params: ExchangeParams,
     members: &Members,
     peer: SocketAddr,
     now_ms: u64,
-) -> Identity {
+) -> ExchangeParams {
     let trust = members.trust_in(peer, now_ms);
     let is_new = trust == ResponderTrust::TrustedAndAskedForAddresses;
 
@@ -39,14 +39,14 @@ pub(super) fn complete_identity(
 
     let process = members.get(peer).and_then(|member| member.process.as_deref());
     let mut other_pods = members.listed().filter(|pod| pod.address != peer);
-    Identity {
+    ExchangeParams {
         trust,
         is_calling_map_holder: process
             .is_some_and(|process| process.map_status == MapStatus::Whole),
         are_other_pods_full: other_pods.all(|pod| pod.is_full() || pod.is_draining()),
         lacks_entries_of_others: members.with_excess().any(|other| other != peer),
         silent_peers: nameable.take(MAX_SILENT_ADDRESSES).map(|address| address.ip()).collect(),
-        ..identity
+        ..params
     }
 }
 

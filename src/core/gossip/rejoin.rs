@@ -14,7 +14,7 @@ use super::group::{self, LoneLookUps};
 use super::isolation::{LastComplete, Now};
 use super::lifecycle::{Lifecycle, ReadyTimeout};
 use super::members::Members;
-use crate::core::exchange::{Completeness, Identity, ResponderTrust, Summary};
+use crate::core::exchange::{Completeness, ExchangeParams, ResponderTrust, Summary};
 use crate::core::store::{NodeRevision, SaveInterval, Store, Version};
 use crate::core::wire::WIRE_VERSIONS;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ const MAX_REJOIN_MS: u64 = 600_000;
 /// The most bystanders that a rejoining node remembers. One that is forgotten waits anew.
 const MAX_BYSTANDERS: usize = 64;
 
-/// What a node knows of its own past. It is the only source of the [`Identity`] with which the node
+/// What a node knows of its own past. It is the only source of the [`ExchangeParams`] with which the node
 /// begins an exchange, so the node cannot forget to say that it was away.
 #[derive(Clone)]
 pub struct Rejoin {
@@ -178,17 +178,17 @@ impl Rejoin {
 impl Rejoin {
     /// How the node presents itself to a peer now. If the node has become isolated since it last
     /// did so, its rejoin begins.
-    pub fn identity(&mut self, lifecycle: &Lifecycle, now: Now) -> Identity {
-        Identity {
+    pub fn params(&mut self, lifecycle: &Lifecycle, now: Now) -> ExchangeParams {
+        ExchangeParams {
             cluster: self.settings.cluster.clone(),
             pod_name: self.settings.pod_name.clone(),
-            ..self.nameless_identity(lifecycle, now)
+            ..self.nameless_params(lifecycle, now)
         }
     }
 
     /// The same without the names of the cluster and the pod, which pushes have no need for.
-    pub fn nameless_identity(&mut self, lifecycle: &Lifecycle, now: Now) -> Identity {
-        let mut identity = Identity {
+    pub fn nameless_params(&mut self, lifecycle: &Lifecycle, now: Now) -> ExchangeParams {
+        let mut params = ExchangeParams {
             protocol_version: *WIRE_VERSIONS.end(),
             uptime_ms: now.uptime_ms,
             is_isolated: self.is_isolated(now),
@@ -197,32 +197,32 @@ impl Rejoin {
             map_status: lifecycle.map_status(now.uptime_ms),
             is_guest: lifecycle.is_guest(),
             trust: ResponderTrust::Trusted,
-            ..Identity::default()
+            ..ExchangeParams::default()
         };
 
-        if identity.is_isolated {
+        if params.is_isolated {
             self.begin_attempt();
         }
-        let State::Rejoining(attempt) = &mut self.state else { return identity };
+        let State::Rejoining(attempt) = &mut self.state else { return params };
 
-        let uptime_ms = identity.uptime_ms;
+        let uptime_ms = params.uptime_ms;
         let silence_ms = uptime_ms.saturating_sub(attempt.last_exchange_ms);
         if silence_ms > self.last_complete.shortest_ttl_ms / 2 {
             // The node was cut off again before its rejoin was over.
             attempt.start_over(self.confirmed_up_to);
         }
 
-        if attempt.is_overdue(uptime_ms) && !identity.is_isolated {
+        if attempt.is_overdue(uptime_ms) && !params.is_isolated {
             self.state = State::New;
-            return identity;
+            return params;
         }
 
-        identity.withholds_up_to = attempt.withheld_at(uptime_ms);
-        identity.released_to = attempt.released_at(uptime_ms);
-        identity.confirmed_up_to = attempt.confirmed_up_to;
-        identity.is_isolated = true;
-        identity.former_ids.clone_from(&self.former_ids);
-        identity
+        params.withholds_up_to = attempt.withheld_at(uptime_ms);
+        params.released_to = attempt.released_at(uptime_ms);
+        params.confirmed_up_to = attempt.confirmed_up_to;
+        params.is_isolated = true;
+        params.former_ids.clone_from(&self.former_ids);
+        params
     }
 
     fn begin_attempt(&mut self) {

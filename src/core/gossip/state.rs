@@ -10,9 +10,9 @@ use super::isolation::Now;
 use super::lifecycle::{Lifecycle, Ready};
 use super::member::{MAX_PAUSE_MS, Member};
 use super::members::Members;
-use super::peer_exchange::{complete_identity, record_peer_exchange};
+use super::peer_exchange::{complete_params, record_peer_exchange};
 use super::rejoin::{NodeSettings, Rejoin};
-use crate::core::exchange::{Exchange, Identity, Summary};
+use crate::core::exchange::{Exchange, ExchangeParams, Summary};
 use crate::core::store::{KnownToHave, Store, key_hash};
 use std::net::SocketAddr;
 
@@ -58,9 +58,9 @@ impl GossipState {
         self.lifecycle.may_lack_keys(&self.members, uptime_ms)
     }
 
-    /// See [`Rejoin::identity`].
-    pub fn identity(&mut self, now: Now) -> Identity {
-        self.rejoin.identity(&self.lifecycle, now)
+    /// See [`Rejoin::params`].
+    pub fn params(&mut self, now: Now) -> ExchangeParams {
+        self.rejoin.params(&self.lifecycle, now)
     }
 
     /// Draws the conclusions from the latest look-ups and calls. Returns the reason if the node has
@@ -78,11 +78,11 @@ impl GossipState {
     }
 
     /// Returns what [`Exchange::initiate`] needs for a call to `peer`.
-    pub fn prepare_call(&mut self, peer: SocketAddr, now: Now) -> (Identity, KnownToHave) {
-        let identity = self.identity(now);
-        let identity = complete_identity(identity, &self.members, peer, now.uptime_ms);
+    pub fn prepare_call(&mut self, peer: SocketAddr, now: Now) -> (ExchangeParams, KnownToHave) {
+        let params = self.params(now);
+        let params = complete_params(params, &self.members, peer, now.uptime_ms);
 
-        (identity, self.members.known(peer))
+        (params, self.members.known(peer))
     }
 
     /// Records a successful exchange that this node has opened with `peer`.

@@ -6,7 +6,7 @@
 //! whose addresses differ from its own only in the lowest HEIGHT bits. This node answers an `ack`
 //! by echoing the line.
 
-use crate::core::exchange::{Fresh, Identity, Summary};
+use crate::core::exchange::{ExchangeParams, Fresh, Summary};
 use crate::core::store::{Entry, Merged, Store};
 use crate::core::wire::{Extension, Message, Refusal};
 
@@ -34,7 +34,7 @@ impl PushReader {
     pub fn receive(
         &mut self,
         store: &mut Store,
-        identity: &Identity,
+        params: &ExchangeParams,
         message: Message,
         _: Fresh,
         wall_ms: u64,
@@ -42,7 +42,7 @@ impl PushReader {
     ) -> Result<Option<Message>, Refusal> {
         match message {
             Message::Record(record) => {
-                let is_stored = self.merge(store, identity, record, wall_ms, summary);
+                let is_stored = self.merge(store, params, record, wall_ms, summary);
                 // We can pass on only what is in our store. Refusing tells the sender that the
                 // peers in our part of the tree will not get this record.
                 if !is_stored && self.is_passing_on() {
@@ -64,14 +64,14 @@ impl PushReader {
     fn merge(
         &self,
         store: &mut Store,
-        identity: &Identity,
+        params: &ExchangeParams,
         record: Entry,
         wall_ms: u64,
         summary: &mut Summary,
     ) -> bool {
         // Pushes does not say whether its sender is draining; only an exchange does.
         let is_sender_draining = false;
-        if identity.postpones(store, &record, is_sender_draining) {
+        if params.postpones(store, &record, is_sender_draining) {
             summary.postponed += 1;
             return false;
         }
@@ -80,7 +80,7 @@ impl PushReader {
         let to_pass_on = if self.is_passing_on() { Some(record.item()) } else { None };
         match store.merge(record, wall_ms) {
             Merged::Taken => {
-                summary.count_taken(identity, version, wall_ms);
+                summary.count_taken(params, version, wall_ms);
                 store.recent_updates.set_sender_of_latest(self.sender);
                 store.recent_updates.queue_latest_for_push(self.height);
             }

@@ -6,7 +6,7 @@ use crate::support::{
     values,
 };
 use gossip_sidecar::{
-    Bucket, Exchange, Identity, MapStatus, Message, Next, Refusal, ResponderTrust,
+    Bucket, Exchange, ExchangeParams, MapStatus, Message, Next, Refusal, ResponderTrust,
 };
 
 #[test]
@@ -40,7 +40,7 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         let is_trusted = trust == ResponderTrust::Trusted;
         let mut ours = store(1);
         let mut theirs = store_with(2, &values("key", 30));
-        let newcomer = Identity { trust, map_status: MapStatus::Starting, ..member() };
+        let newcomer = ExchangeParams { trust, map_status: MapStatus::Starting, ..member() };
 
         let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
         let summary = outcome.initiator;
@@ -64,7 +64,7 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         let mut theirs = store_with(2, &records[1..]);
         let revision = ours.set_checkpoint();
         theirs.proof.seen_revisions.record(seen(1, revision));
-        let isolated = Identity { trust, ..isolated_member() };
+        let isolated = ExchangeParams { trust, ..isolated_member() };
 
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);
 

@@ -3,7 +3,7 @@
 use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, member, store, store_with, values,
 };
-use gossip_sidecar::{Identity, MapStatus};
+use gossip_sidecar::{ExchangeParams, MapStatus};
 use std::ops::ControlFlow;
 
 #[test]
@@ -54,7 +54,7 @@ fn what_is_ordinary_is_not_said() {
 
 #[test]
 fn both_sides_say_that_they_are_starting() {
-    let starting = || Identity { map_status: MapStatus::Starting, ..member() };
+    let starting = || ExchangeParams { map_status: MapStatus::Starting, ..member() };
     for (initiator_is, responder_is) in
         [(starting(), member()), (member(), starting()), (starting(), starting())]
     {

@@ -5,7 +5,7 @@ use crate::support::{
     seen, store, store_with, value, values,
 };
 use gossip_sidecar::{
-    Entry, Identity, Limits, MAX_PENDING, Merged, Outcome, Store, Summary, Version,
+    Entry, ExchangeParams, Limits, MAX_PENDING, Merged, Outcome, Store, Summary, Version,
 };
 
 const LIMITS: Limits = Limits { max_store_bytes: 10_000, tombstone_ttl_ms: u64::MAX / 2 };
@@ -293,7 +293,7 @@ fn a_larger_node_catches_up_with_two_large_full_stores() {
 fn a_comparison_that_has_lacked_more_than_room_is_repeated_now_and_then() {
     let (mut large, mut small) = stores();
     exchange(&mut small, &mut large, WALL_MS);
-    let withholding = Identity { withholds_up_to: Some(large.newest_version()), ..member() };
+    let withholding = ExchangeParams { withholds_up_to: Some(large.newest_version()), ..member() };
 
     for (after_ms, is_compared) in [(1, true), (60_000, false), (3_600_000, true)] {
         let outcome = exchange_as(

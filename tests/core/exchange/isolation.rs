@@ -10,8 +10,8 @@ use crate::support::{
     value, values,
 };
 use gossip_sidecar::{
-    Bucket, Entry, Exchange, FULL_TURN_BYTES, Identity, Limits, MAX_CLOCK_LEAD_MS, Merged, Message,
-    Next, NodeRevision, Store, Version, key_hash,
+    Bucket, Entry, Exchange, ExchangeParams, FULL_TURN_BYTES, Limits, MAX_CLOCK_LEAD_MS, Merged,
+    Message, Next, NodeRevision, Store, Version, key_hash,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -42,8 +42,8 @@ struct Scene<'a> {
     theirs: &'a [Entry],
     /// Whether the peer has had everything that the node had when it became isolated.
     peer_has_seen_ours: bool,
-    we: Identity,
-    they: Identity,
+    we: ExchangeParams,
+    they: ExchangeParams,
 }
 
 impl Scene<'_> {

@@ -8,12 +8,13 @@ use crate::support::{
 };
 use gossip_sidecar::PushSupport::{self, Agreed, Offered};
 use gossip_sidecar::{
-    Exchange, ExchangeKind, Identity, KnownToHave, Message, Next, PushAgreement, Refusal, Store,
+    Exchange, ExchangeKind, ExchangeParams, KnownToHave, Message, Next, PushAgreement, Refusal,
+    Store,
 };
 use std::ops::ControlFlow::Continue;
 
-fn speaking(version: u64, push: PushSupport) -> Identity {
-    Identity { protocol_version: version, push, ..member() }
+fn speaking(version: u64, push: PushSupport) -> ExchangeParams {
+    ExchangeParams { protocol_version: version, push, ..member() }
 }
 
 fn equal_stores() -> [Store; 2] {
@@ -22,7 +23,7 @@ fn equal_stores() -> [Store; 2] {
 
 fn run(
     kind: ExchangeKind,
-    [initiator, responder]: [Identity; 2],
+    [initiator, responder]: [ExchangeParams; 2],
     stores: &mut [Store; 2],
 ) -> Outcome {
     let asking =
@@ -68,9 +69,9 @@ fn a_repair_is_asked_for_from_version_2_on() {
 fn late_answers_to_push_are_skipped_only_on_a_link() {
     for (push, expected) in [(Agreed, Ok(Next::Listen)), (Offered, Err(Refusal::Grammar))] {
         let [mut store, _] = equal_stores();
-        let identity = speaking(2, push);
+        let params = speaking(2, push);
         let mut asking = Exchange::initiate(
-            identity,
+            params,
             &mut store,
             WALL_MS,
             ExchangeKind::AntiEntropy,

@@ -3,7 +3,7 @@
 use crate::support::{
     WALL_MS, exchange_as, isolated_member, member, store, store_with, value, values,
 };
-use gossip_sidecar::{Identity, MapStatus, Version};
+use gossip_sidecar::{ExchangeParams, MapStatus, Version};
 
 #[test]
 fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first_exchange() {
@@ -16,8 +16,9 @@ fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first
     for (map_status, protocol_version) in
         statuses.into_iter().flat_map(|map_status| [(map_status, 1), (map_status, 2)])
     {
-        let newcomer = Identity { protocol_version, map_status: MapStatus::Starting, ..member() };
-        let responder = Identity { map_status, ..member() };
+        let newcomer =
+            ExchangeParams { protocol_version, map_status: MapStatus::Starting, ..member() };
+        let responder = ExchangeParams { map_status, ..member() };
 
         let summary =
             exchange_as((&mut store(1), newcomer), (&mut store(2), responder), WALL_MS).initiator;
@@ -33,8 +34,8 @@ fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first
 
 #[test]
 fn an_initiator_that_may_run_the_first_release_hears_no_optional_line() {
-    let caller = Identity { protocol_version: 1, ..member() };
-    let responder = Identity { map_status: MapStatus::Degraded { left_ms: 7 }, ..member() };
+    let caller = ExchangeParams { protocol_version: 1, ..member() };
+    let responder = ExchangeParams { map_status: MapStatus::Degraded { left_ms: 7 }, ..member() };
 
     let summary =
         exchange_as((&mut store(1), caller), (&mut store(2), responder), WALL_MS).initiator;
@@ -46,7 +47,7 @@ fn an_initiator_that_may_run_the_first_release_hears_no_optional_line() {
 
 #[test]
 fn a_node_with_unread_files_takes_records_only_in_a_call_to_a_peer_that_has_the_map() {
-    let unread = Identity { map_status: MapStatus::Unread, ..member() };
+    let unread = ExchangeParams { map_status: MapStatus::Unread, ..member() };
     let mut ours = store(1);
     let mut theirs = store_with(2, &values("key", 30));
     let _ = theirs.put("fresh", Vec::new(), None, WALL_MS);
@@ -58,7 +59,7 @@ fn a_node_with_unread_files_takes_records_only_in_a_call_to_a_peer_that_has_the_
     assert_eq!((calling.responder.sent, calling.initiator.has_caught_up), (0, false));
     assert_eq!(ours.revision(), 0);
 
-    let convinced = Identity { is_calling_map_holder: true, ..unread };
+    let convinced = ExchangeParams { is_calling_map_holder: true, ..unread };
     let fetching = exchange_as((&mut ours, convinced), (&mut theirs, member()), WALL_MS);
     assert!(fetching.initiator.has_caught_up && ours.root() == theirs.root());
 }
@@ -70,9 +71,9 @@ fn a_rejoining_node_takes_old_records_from_a_draining_pod_but_from_no_guest() {
         sender.begin_drain();
         let mut receiver = store_with(2, &values("key", 3));
         let withholds_up_to = Some(receiver.newest_version());
-        let rejoining = Identity { withholds_up_to, ..isolated_member() };
+        let rejoining = ExchangeParams { withholds_up_to, ..isolated_member() };
 
-        let draining = Identity { is_guest, ..member() };
+        let draining = ExchangeParams { is_guest, ..member() };
         exchange_as((&mut sender, draining), (&mut receiver, rejoining), WALL_MS);
         assert_eq!(receiver.entry("old").is_some(), !is_guest);
     }
@@ -85,7 +86,7 @@ fn a_rejoining_guest_that_drains_hands_over_only_what_no_peer_has_confirmed() {
         let mut sender = store_with(1, &[value("confirmed", confirmed, b"")]);
         let _ = sender.put("own", Vec::new(), None, WALL_MS);
         sender.begin_drain();
-        let rejoining = Identity {
+        let rejoining = ExchangeParams {
             is_guest,
             withholds_up_to: Some(sender.newest_version()),
             confirmed_up_to: Some(confirmed),

@@ -3,7 +3,7 @@
 //! In these tests the holder is away with a login, and the reporter lacks the login afterwards.
 
 use crate::support::{WALL_MS, exchange, exchange_as, isolated_member, member, seen};
-use gossip_sidecar::{Identity, Limits, Merged, SeenRevision, Store};
+use gossip_sidecar::{ExchangeParams, Limits, Merged, SeenRevision, Store};
 
 const DAY_MS: u64 = 86_400_000;
 const LOGIN_TTL_MS: u64 = 30 * DAY_MS;
@@ -32,7 +32,7 @@ fn expire_early(store: &mut Store) {
 
 /// An isolated node calls a peer on a new connection. Returns how many values the node has dropped.
 fn rejoin_with(node: &mut Store, peer: &mut Store) -> u64 {
-    let caller = Identity { protocol_version: 1, ..isolated_member() };
+    let caller = ExchangeParams { protocol_version: 1, ..isolated_member() };
     exchange_as((node, caller), (peer, member()), WALL_MS).initiator.purged
 }
 
@@ -69,7 +69,7 @@ fn an_isolated_responder_keeps_only_a_deleted_login_from_its_caller() {
         lose_login(&mut reporter);
         holder.proof.seen_revisions.record(seen(2, 0));
 
-        let caller = Identity { protocol_version: 1, ..member() };
+        let caller = ExchangeParams { protocol_version: 1, ..member() };
         exchange_as((&mut reporter, caller), (&mut holder, isolated_member()), WALL_MS);
         assert_eq!(reporter.has_stored_value("login", WALL_MS), is_sent);
     }
@@ -85,7 +85,7 @@ fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
 
     // The tombstone is pushed on a new connection, so no marks come with it. It has the version of
     // the login, so the reporter then agrees with the holder.
-    let caller = Identity { protocol_version: 1, ..member() };
+    let caller = ExchangeParams { protocol_version: 1, ..member() };
     exchange_as((&mut fast, caller), (&mut reporter, member()), WALL_MS);
     exchange(&mut reporter, &mut holder, WALL_MS);
     assert_eq!(reporter.tombstones(), 1);
@@ -143,7 +143,7 @@ fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_ignores_it_as_outd
 
 #[test]
 fn an_older_release_proves_nothing_about_a_login_and_spoils_no_later_evidence() {
-    let older = || Identity { protocol_version: 1, ..member() };
+    let older = || ExchangeParams { protocol_version: 1, ..member() };
 
     for meets_holder_again in [false, true] {
         let [mut holder, mut reporter] = [1, 2].map(store);
@@ -187,9 +187,9 @@ fn a_responder_tells_its_marks_again_only_once_they_have_risen() {
 
     for (mark_ms, is_told) in [(7, true), (7, false), (8, true)] {
         responder.proof.marks.raise(mark_ms);
-        let identity = Identity { marks_told, ..member() };
+        let params = ExchangeParams { marks_told, ..member() };
         let outcome =
-            exchange_as((&mut initiator, identity.clone()), (&mut responder, identity), WALL_MS);
+            exchange_as((&mut initiator, params.clone()), (&mut responder, params), WALL_MS);
         marks_told = outcome.responder.marks_told;
 
         assert_eq!(outcome.transcript().contains("?marks"), is_told);

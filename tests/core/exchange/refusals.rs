@@ -3,7 +3,7 @@
 use super::{hello, turn};
 use crate::support::{FRESH, WALL_MS, call, contents, member, store, store_with, value, values};
 use gossip_sidecar::{
-    Bucket, Exchange, FAN_OUT, Identity, Message, Next, Refusal, Subtree, Version,
+    Bucket, Exchange, ExchangeParams, FAN_OUT, Message, Next, Refusal, Subtree, Version,
 };
 
 #[test]
@@ -40,7 +40,7 @@ fn every_message_before_the_hello_is_refused() {
 #[test]
 fn another_cluster_and_our_own_node_id_are_refused_at_the_hello() {
     let mut ours = store(1);
-    let mut responder = Exchange::respond(Identity { cluster: "another".into(), ..member() });
+    let mut responder = Exchange::respond(ExchangeParams { cluster: "another".into(), ..member() });
     assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Err(Refusal::Cluster));
 
     let mut responder = Exchange::respond(member());

@@ -6,12 +6,12 @@
 
 use crate::simulator::addresses::to_address;
 use crate::support::{
-    WALL_MS, exchange, exchange_as, exchange_with, identity_at, isolated_member, member,
-    new_rejoin, seen, store, store_with, tombstone, value, values,
+    WALL_MS, exchange, exchange_as, exchange_with, isolated_member, member, new_rejoin, params_at,
+    seen, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
-    Identity, Limits, MAX_SEEN, Members, NodeRevision, SaveInterval, Store, Summary, Version,
+    ExchangeParams, Limits, MAX_SEEN, Members, NodeRevision, SaveInterval, Store, Summary, Version,
 };
 use std::ops::ControlFlow;
 
@@ -21,8 +21,8 @@ fn store_with_ttl(node: u32) -> Store {
     Store::new(node, 1, Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: TTL_MS })
 }
 
-fn with_ttl(identity: Identity) -> Identity {
-    Identity { tombstone_ttl_ms: TTL_MS, ..identity }
+fn with_ttl(params: ExchangeParams) -> ExchangeParams {
+    ExchangeParams { tombstone_ttl_ms: TTL_MS, ..params }
 }
 
 /// The writer has put a key and called the witness, which has never called back.
@@ -99,7 +99,7 @@ fn a_draining_node_gets_a_receipt_on_a_new_connection_and_after_a_long_compariso
     let mut writer = store_with(1, &values("old", 100));
     let mut witness = store(2);
     writer.begin_drain();
-    let caller = Identity { protocol_version: 1, ..member() };
+    let caller = ExchangeParams { protocol_version: 1, ..member() };
     let outcome = exchange_as((&mut writer, caller), (&mut witness, member()), WALL_MS);
 
     assert!(outcome.round_trips() > 1);
@@ -154,7 +154,7 @@ fn neither_an_old_value_nor_an_old_tombstone_voids_the_proof_on_the_way_back() {
     let _ = witness.merge(value("late", Version::new(1, 0, 9), b""), WALL_MS);
     let _ = witness.merge(tombstone("gone", Version::new(2, 0, 9)), WALL_MS);
 
-    let rejoining = Identity { withholds_up_to, ..isolated_member() };
+    let rejoining = ExchangeParams { withholds_up_to, ..isolated_member() };
     let summary =
         exchange_as((&mut writer, rejoining), (&mut witness, member()), WALL_MS).initiator;
     assert_eq!((summary.postponed, summary.taken), (1, 1));
@@ -237,7 +237,7 @@ fn a_deletion_is_delivered_only_by_our_own_call_to_a_replica() {
     }
 
     for (is_guest, purged) in [(true, 0), (false, 1)] {
-        let responder = Identity { is_guest, ..with_ttl(member()) };
+        let responder = ExchangeParams { is_guest, ..with_ttl(member()) };
         exchange_as((&mut node, isolated_member()), (&mut peer, responder), back_ms);
         assert_eq!(node.purge_expired(back_ms), purged);
     }
@@ -284,8 +284,8 @@ fn a_rejoin_that_is_cut_off_again_begins_anew() {
         0,
     );
 
-    assert!(identity_at(&mut rejoin, TTL_MS / 2).withholds_up_to.is_none());
-    assert!(identity_at(&mut rejoin, TTL_MS / 2 + 1).withholds_up_to.is_some());
+    assert!(params_at(&mut rejoin, TTL_MS / 2).withholds_up_to.is_none());
+    assert!(params_at(&mut rejoin, TTL_MS / 2 + 1).withholds_up_to.is_some());
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
     let mut members = Members::default();
     members.set_listed(&[to_address(2)], 0);
 
-    let ours = (&mut node, identity_at(&mut rejoin, 0));
+    let ours = (&mut node, params_at(&mut rejoin, 0));
     let last_call = exchange_as(ours, (&mut store(2), member()), WALL_MS).initiator;
     rejoin.record_exchange(
         &mut members,
@@ -307,7 +307,7 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
 
     for (uptime_ms, keys_given) in [(TTL_MS / 2, 3), (TTL_MS / 2 + 1, 0)] {
         let mut newcomer = store(3);
-        let ours = (&mut node, identity_at(&mut rejoin, uptime_ms));
+        let ours = (&mut node, params_at(&mut rejoin, uptime_ms));
         exchange_as((&mut newcomer, member()), ours, WALL_MS);
 
         assert_eq!(newcomer.live(), keys_given, "after {uptime_ms} ms");
@@ -326,7 +326,7 @@ fn a_caller_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
     for (caller, uptime_ms, keys_given) in [(7, 0, 0), (7, 5_000, 3), (8, 5_000, 0), (8, 10_000, 3)]
     {
         let mut visitor = store(caller);
-        let ours = (&mut node, identity_at(&mut rejoin, uptime_ms));
+        let ours = (&mut node, params_at(&mut rejoin, uptime_ms));
         let answer = exchange_as((&mut visitor, member()), ours, WALL_MS).responder;
         rejoin.record_exchange(&mut members, &LoneLookUps::default(), None, &answer, uptime_ms);
 

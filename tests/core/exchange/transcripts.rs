@@ -2,7 +2,7 @@
 
 use super::written;
 use crate::support::{Outcome, WALL_MS, exchange_as, member, store_with, tombstone, value, values};
-use gossip_sidecar::{Entry, Identity, MapStatus, Store, Version};
+use gossip_sidecar::{Entry, ExchangeParams, MapStatus, Store, Version};
 
 /// Compares with a file of the project; `BLESS=1` writes that file first.
 fn assert_file(path: &str, said: &[u8]) {
@@ -35,9 +35,9 @@ fn alice_and_bob(ours: &[Entry], theirs: &[Entry]) -> (Store, Store) {
     (store_with(0xa11c_e001, ours), store_with(0xb0b0_0002, theirs))
 }
 
-/// The identity of an initiator whose connection is new.
-fn caller() -> Identity {
-    Identity { protocol_version: 1, ..member() }
+/// The parameters of an initiator whose connection is new.
+fn caller() -> ExchangeParams {
+    ExchangeParams { protocol_version: 1, ..member() }
 }
 
 #[test]
@@ -65,7 +65,8 @@ fn one_key_each_way_matches_its_transcript() {
 #[test]
 fn the_exchange_of_a_newcomer_matches_its_transcript() {
     let (mut alice, mut bob) = alice_and_bob(&[], &values("key", 4));
-    let newcomer = Identity { map_status: MapStatus::Starting, is_isolated: true, ..caller() };
+    let newcomer =
+        ExchangeParams { map_status: MapStatus::Starting, is_isolated: true, ..caller() };
     let outcome = exchange_as((&mut alice, newcomer), (&mut bob, member()), WALL_MS);
     assert_golden("newcomer", &outcome);
 }

@@ -4,8 +4,8 @@ use crate::support::{
     FRESH, Outcome, WALL_MS, call, exchange_as, member, store, store_with, values,
 };
 use gossip_sidecar::{
-    Entry, Exchange, Identity, Limits, MAX_LINE_BYTES, Message, Next, ReadError, Refusal, Store,
-    USUAL_TOMBSTONE_TTL_MS, Version,
+    Entry, Exchange, ExchangeParams, Limits, MAX_LINE_BYTES, Message, Next, ReadError, Refusal,
+    Store, USUAL_TOMBSTONE_TTL_MS, Version,
 };
 
 /// Four exchanges on one connection, with a responder of this highest version and tombstone TTL.
@@ -13,11 +13,12 @@ fn exchanges(responder_version: u64, tombstone_ttl_ms: u64) -> [Outcome; 4] {
     let records = values("key", 20);
     let mut ours = store_with(1, &records);
     let mut theirs = store_with(2, &records);
-    let responder = Identity { protocol_version: responder_version, tombstone_ttl_ms, ..member() };
+    let responder =
+        ExchangeParams { protocol_version: responder_version, tombstone_ttl_ms, ..member() };
 
     let mut version = 1;
     std::array::from_fn(|index| {
-        let initiator = Identity { protocol_version: version, ..member() };
+        let initiator = ExchangeParams { protocol_version: version, ..member() };
         let wall_ms = WALL_MS + index as u64;
         let outcome =
             exchange_as((&mut ours, initiator), (&mut theirs, responder.clone()), wall_ms);
@@ -51,7 +52,7 @@ fn a_connection_stays_at_version_1_unless_the_responder_says_that_it_speaks_2() 
 fn an_initiator_without_the_sign_is_told_of_version_2_by_one_more_keeps_line() {
     for (tombstone_ttl_ms, keeps_lines) in [(USUAL_TOMBSTONE_TTL_MS, 1), (3_600_000, 2)] {
         let mut ours = store(2);
-        let mut responder = Exchange::respond(Identity { tombstone_ttl_ms, ..member() });
+        let mut responder = Exchange::respond(ExchangeParams { tombstone_ttl_ms, ..member() });
         let mut turn = &b"hello 1 default 00000001 018bcfe56800 0 0000000000000000\n\n"[..];
         while let Ok(message) = Message::read(&mut turn) {
             assert!(responder.receive(&mut ours, message, FRESH, WALL_MS).is_ok());
@@ -75,7 +76,7 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
         for (version, verdict) in [(1, Err(Refusal::Grammar)), (2, Ok(Next::Listen))] {
             let mut ours = store(1);
             let initiator =
-                call(Identity { protocol_version: version, ..member() }, &mut ours, WALL_MS);
+                call(ExchangeParams { protocol_version: version, ..member() }, &mut ours, WALL_MS);
             let mut responder = Exchange::respond(member());
             let hello =
                 format!("hello {version} default 00000002 018bcfe56800 0 0000000000000000\n");
@@ -93,8 +94,8 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
 const HOUR_MS: u64 = 3_600_000;
 
 /// A member that speaks no later protocol version than this, and keeps tombstones for an hour.
-fn speaking(protocol_version: u64) -> Identity {
-    Identity { protocol_version, tombstone_ttl_ms: HOUR_MS, ..member() }
+fn speaking(protocol_version: u64) -> ExchangeParams {
+    ExchangeParams { protocol_version, tombstone_ttl_ms: HOUR_MS, ..member() }
 }
 
 fn store_with_hourly_purge(node: u32) -> Store {
@@ -110,9 +111,9 @@ fn purged_after_sending_an_old_expired_value(protocol_version: u64) -> usize {
     let mut ours = store_with_hourly_purge(1);
     let _ = ours.merge(tombstone, expired_ms);
 
-    let identity = speaking(protocol_version);
+    let params = speaking(protocol_version);
     let mut theirs = store_with_hourly_purge(2);
-    let outcome = exchange_as((&mut ours, identity.clone()), (&mut theirs, identity), WALL_MS);
+    let outcome = exchange_as((&mut ours, params.clone()), (&mut theirs, params), WALL_MS);
     assert_eq!(outcome.initiator.sent, 1);
 
     ours.purge_expired(WALL_MS + 1)
@@ -132,9 +133,9 @@ fn the_deletion_of_a_short_lived_key_keeps_its_expiry_in_both_versions() {
         let _ = ours.put("key", vec![1], Some(ttl_ms), WALL_MS);
         let _ = ours.delete("key", WALL_MS);
 
-        let identity = speaking(protocol_version);
+        let params = speaking(protocol_version);
         let mut theirs = store_with_hourly_purge(2);
-        exchange_as((&mut ours, identity.clone()), (&mut theirs, identity), WALL_MS);
+        exchange_as((&mut ours, params.clone()), (&mut theirs, params), WALL_MS);
 
         let tombstone = theirs.entry("key").expect("the deletion has arrived");
         assert_eq!(tombstone.tombstone_start_ms(), Some(WALL_MS + ttl_ms), "{protocol_version}");

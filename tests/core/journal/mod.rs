@@ -16,7 +16,7 @@ mod healing;
 mod sharing_at_random;
 mod races;
 
-use crate::support::{WALL_MS, exchange, exchange_as, identity_at, member, store};
+use crate::support::{WALL_MS, exchange, exchange_as, member, params_at, store};
 use gossip_sidecar::disk::{SaveInterval, SaveReason};
 use gossip_sidecar::{Entry, Merged, Store, Version};
 use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
@@ -30,8 +30,8 @@ fn let_witness_see_all(witness: &mut Store, pod: &mut Pod) {
 
 /// A restored pod calls a peer. Returns how many entries the pod has dropped.
 fn rejoin(pod: &mut Pod, peer: &mut Store) -> u64 {
-    let identity = identity_at(&mut pod.process.rejoin, 0);
-    exchange_as((&mut pod.process.store, identity), (peer, member()), WALL_MS).initiator.purged
+    let params = params_at(&mut pod.process.rejoin, 0);
+    exchange_as((&mut pod.process.store, params), (peer, member()), WALL_MS).initiator.purged
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{exchange_as, member};
 use fastrand::Rng;
 use gossip_sidecar::disk::{SaveOutcome, SaveReason, Volume, VolumeLock};
-use gossip_sidecar::{Identity, SHARDS};
+use gossip_sidecar::{ExchangeParams, SHARDS};
 use std::collections::BTreeMap;
 
 pub const TICK_MS: u64 = 50;
@@ -146,8 +146,8 @@ impl Sharers {
     /// Each pod that is well calls each other.
     fn gossip(&mut self) {
         let now_ms = self.now_ms();
-        let identity =
-            || Identity { tombstone_ttl_ms: self.start.limits.tombstone_ttl_ms, ..member() };
+        let params =
+            || ExchangeParams { tombstone_ttl_ms: self.start.limits.tombstone_ttl_ms, ..member() };
         let is_well = |sharer: &&mut Sharer| sharer.health == Health::Well;
         let mut well: Vec<&mut Sharer> = self.pods.values_mut().filter(is_well).collect();
 
@@ -155,11 +155,7 @@ impl Sharers {
             well.rotate_left(1);
             let (caller, others) = well.split_first_mut().expect("there is one");
             for other in others {
-                exchange_as(
-                    (caller.pod.store(), identity()),
-                    (other.pod.store(), identity()),
-                    now_ms,
-                );
+                exchange_as((caller.pod.store(), params()), (other.pod.store(), params()), now_ms);
             }
         }
     }

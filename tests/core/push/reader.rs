@@ -3,7 +3,7 @@
 use crate::support::{FRESH, WALL_MS, member, store, store_with, tombstone, value};
 use gossip_sidecar::push::PushReader;
 use gossip_sidecar::{
-    Entry, Extension, Identity, Limits, Message, Refusal, Store, Summary, Version,
+    Entry, ExchangeParams, Extension, Limits, Message, Refusal, Store, Summary, Version,
 };
 
 fn version(ms_ago: u64) -> Version {
@@ -22,15 +22,14 @@ fn to_pass_on(record: Entry) -> [Message; 3] {
 /// Reads the messages up to the first refusal. Returns the answers, and what was counted.
 fn read(
     store: &mut Store,
-    identity: &Identity,
+    params: &ExchangeParams,
     messages: impl IntoIterator<Item = Message>,
 ) -> (Result<Vec<Message>, Refusal>, Summary) {
     let mut reader = PushReader::new(7);
     let mut summary = Summary::default();
 
-    let receive = |message| {
-        reader.receive(store, identity, message, FRESH, WALL_MS, &mut summary).transpose()
-    };
+    let receive =
+        |message| reader.receive(store, params, message, FRESH, WALL_MS, &mut summary).transpose();
     let answers = messages.into_iter().filter_map(receive).collect();
     (answers, summary)
 }
@@ -92,7 +91,7 @@ fn a_full_node_counts_what_it_refuses_and_refuses_to_pass_it_on() {
 
 #[test]
 fn a_rejoining_node_takes_no_value_from_before_its_absence() {
-    let rejoining = Identity { withholds_up_to: Some(version(2)), ..member() };
+    let rejoining = ExchangeParams { withholds_up_to: Some(version(2)), ..member() };
     let mut store = store(1);
     let records = [record("old"), value("new", version(1), b""), tombstone("gone", version(3))];
 

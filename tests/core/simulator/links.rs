@@ -209,7 +209,7 @@ impl Simulator {
     /// Merges the records and answers the sender. Returns whether any are to be passed on.
     fn merge_parcel(&mut self, parcel: &Parcel) -> bool {
         let node = parcel.to;
-        let identity = self.identity_for_push(node);
+        let params = self.params_for_push(node);
         let mut reader = PushReader::new(parcel.sender);
         let mut summary = Summary::default();
         let mut has_to_pass_on = false;
@@ -221,7 +221,7 @@ impl Simulator {
             let arrival = self.before_merge(node, &message, &summary);
             let store = &mut self.nodes[node].store;
             let answer =
-                reader.receive(store, &identity, message, Fresh::IN_A_TEST, wall_ms, &mut summary);
+                reader.receive(store, &params, message, Fresh::IN_A_TEST, wall_ms, &mut summary);
             self.check_merge(node, arrival, &summary);
 
             match answer {

@@ -4,7 +4,7 @@
 //! tells when a pod must say that it is isolated, and when the pod may purge a tombstone.
 
 use super::{Role, Simulator, node_at};
-use gossip_sidecar::{Identity, Summary};
+use gossip_sidecar::{ExchangeParams, Summary};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -71,10 +71,10 @@ impl Simulator {
     }
 
     /// Asserts that a node says that it is isolated, unless it has lately compared with a replica.
-    pub(super) fn check_isolation(&self, node: usize, identity: &Identity) {
+    pub(super) fn check_isolation(&self, node: usize, params: &ExchangeParams) {
         let compared_ms = self.nodes[node].life.touch.compared_ms;
         assert!(
-            identity.is_isolated || self.is_within_half_ttl(node, compared_ms),
+            params.is_isolated || self.is_within_half_ttl(node, compared_ms),
             "node {node} believes that it is in touch, since {compared_ms:?} ms"
         );
     }

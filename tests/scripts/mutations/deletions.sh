@@ -7,7 +7,7 @@ absence "weaker guard: the present clock" store/map.rs 'self.unsaved.note_time(u
     'self.unsaved.note_time(uptime_ms); self.proof.marks = Default::default(); self.proof.marks.raise(self.cluster_time_ms(wall_ms));'
 absence "weaker guard: marks that are never passed on" exchange/mod.rs 'store.proof.marks.merge(marks);' 'let _ = &store;'
 absence "weaker guard: marks that are passed on only with seen" exchange/mod.rs \
-    'store.proof.marks.merge(marks);' 'if self.identity.is_isolated { store.proof.marks.merge(marks); }'
+    'store.proof.marks.merge(marks);' 'if self.params.is_isolated { store.proof.marks.merge(marks); }'
 absence "weaker guard: only the marks of the peer" store/verdict.rs \
     '|| holder_marks.may_have_removed(expires_ms)' '|| holder_marks.may_have_removed(expires_ms) && false'
 absence "the proof leaves out keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked && false {'

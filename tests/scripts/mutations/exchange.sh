@@ -20,7 +20,7 @@ mutation "a clock that is set back makes a late reply look fresh" src/core/excha
     '.saturating_sub(self.began.uptime_ms);' \
     '.min(self.wall_ms.saturating_sub(self.began.clock_ms));' --test core_tests exchange::clocks
 mutation "another cluster is not refused" src/core/exchange/mod.rs \
-    'if hello.cluster != self.identity.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
+    'if hello.cluster != self.params.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
 mutation "a responder that speaks version 1 only is called in version 2" src/core/wire/dialect.rs \
     'if ms == self.assumed_tombstone_ttl_ms()' 'if ms > 0' --test core_tests exchange::versions
 mutation "what only later nodes understand is refused in version 2" src/core/wire/dialect.rs \
@@ -28,18 +28,18 @@ mutation "what only later nodes understand is refused in version 2" src/core/wir
 mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
     '|| entry.is_tombstone() {' '|| true {' --test core_tests exchange::isolation
 mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
-    'if !identity.is_isolated || !was_confirmed' 'if !was_confirmed' --lib exchange::
+    'if !params.is_isolated || !was_confirmed' 'if !was_confirmed' --lib exchange::
 mutation "a peer that never had an entry makes an isolated node drop it" src/core/store/verdict.rs \
     'let mut had = Self::default();' 'let mut had = Self::default(); had.add(None, true);' \
     --test core_tests isolation::
 mutation "whoever contacts an isolated node can make it purge" src/core/exchange/mod.rs \
-    'if self.identity.trusts_peer() {
-            debug_assert!(self.role == Role::Initiator' 'if self.identity.trusts_peer() || true {
+    'if self.params.trusts_peer() {
+            debug_assert!(self.role == Role::Initiator' 'if self.params.trusts_peer() || true {
             debug_assert!(true' --test core_tests exchange::isolation
 mutation "an exchange that left something out counts as seen" src/core/exchange/conclusions.rs \
     'if self.gaps.we_will_lack {' 'if false {' --test core_tests exchange::isolation
 mutation "a node is ready while it withholds its snapshot" src/core/exchange/conclusions.rs \
-    ' || self.identity.withholds_up_to.is_some()' '' --test core_tests snapshot::
+    ' || self.params.withholds_up_to.is_some()' '' --test core_tests snapshot::
 mutation "what was seen after a snapshot counts for the next process" src/core/store/verdict.rs \
     'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/conclusions.rs \
@@ -61,8 +61,8 @@ mutation "a full node confirms what it lacks, and its peer does not see it" src/
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/conclusions.rs \
     'if has_caught_up ||' 'if true ||' --test core_tests exchange::full
 mutation "whoever calls a node can make it full" src/core/exchange/mod.rs \
-    'if self.identity.trusts_peer() {
-                    store.record_refused(needed_bytes);' 'if self.identity.trusts_peer() || true {
+    'if self.params.trusts_peer() {
+                    store.record_refused(needed_bytes);' 'if self.params.trusts_peer() || true {
                     store.record_refused(needed_bytes);' --test core_tests exchange::full
 mutation "an exchange that left something out confirms" src/core/exchange/conclusions.rs \
     'is_replica && !self.gaps.peer_will_lack;' 'is_replica;' --test core_tests exchange::turns
@@ -112,14 +112,14 @@ mutation "an update of the initiator explains nothing" src/core/exchange/compari
 mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/comparison.rs \
     'if may_send_unasked =>' 'if may_send_unasked || true =>' --test core_tests exchange::
 mutation "an isolated node tells its pushes whole" src/core/exchange/kind.rs \
-    'let may_send_whole = !identity.is_isolated &&' 'let may_send_whole =' --test core_tests exchange::
+    'let may_send_whole = !params.is_isolated &&' 'let may_send_whole =' --test core_tests exchange::
 mutation "a shard is checked by the digest that the store has" src/core/exchange/comparison.rs \
     'xor: item.salted_fingerprint(salt)' 'xor: (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys
 mutation "recent updates explain any difference" src/core/exchange/comparison.rs \
     'if are_equal {' \
     'if are_equal || !self.updated_hashes.is_empty() {' --test core_tests exchange::
 mutation "an address that a peer has told proves something" src/core/exchange/conclusions.rs \
-    'if self.identity.trusts_peer() {' 'if self.identity.trusts_peer() || true {' \
+    'if self.params.trusts_peer() {' 'if self.params.trusts_peer() || true {' \
     --test core_tests exchange::addresses
 news "version 1 is offered it" wire/dialect.rs '_ => self.has_extensions() ||' '_ => true ||'
 mutation "only the first slice of a large shard is sent" src/core/exchange/turn.rs \
@@ -132,7 +132,7 @@ returning "an old value is taken at once" exchange/mod.rs '&record, self.summary
 returning "two isolated nodes are in touch" exchange/conclusions.rs 'if !are_both_isolated {' 'if !are_both_isolated || true {'
 mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
 claim "a first exchange carries none" wire/dialect.rs 'if self.has_extensions() { 1 } else { 2 }' '1'
-claim "unread files are given up for any caller" exchange/identity.rs ' && !self.keeps_room_for_files()' ''
-claim "a guest's old records need no proof" exchange/mod.rs 'store.is_draining() && !self.identity.is_guest' 'store.is_draining()'
-claim "a guest that drains withholds nothing" exchange/identity.rs '!self.is_guest || Some' 'true || Some'
-claim "a guest that drains withholds its own writes" exchange/identity.rs ' || Some(entry.version) > self.confirmed_up_to' ''
+claim "unread files are given up for any caller" exchange/params.rs ' && !self.keeps_room_for_files()' ''
+claim "a guest's old records need no proof" exchange/mod.rs 'store.is_draining() && !self.params.is_guest' 'store.is_draining()'
+claim "a guest that drains withholds nothing" exchange/params.rs '!self.is_guest || Some' 'true || Some'
+claim "a guest that drains withholds its own writes" exchange/params.rs ' || Some(entry.version) > self.confirmed_up_to' ''

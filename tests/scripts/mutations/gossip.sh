@@ -33,7 +33,7 @@ last_copy "a restored map is no evidence" gossip/degraded.rs '(has_restored_map 
 last_copy "a peer with the map is no evidence" gossip/degraded.rs 'peer.map_status == MapStatus::Whole && is' 'false && is'
 last_copy "unread files are taken for none" gossip/lifecycle.rs '=> MapStatus::Unread,' '=> MapStatus::Starting,'
 last_copy "a pod gives up its files for any peer's keys" gossip/peer_exchange.rs 'process.map_status == MapStatus::Whole' 'process.map_status == MapStatus::Whole || true'
-last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.identity.is_guest' 'store.is_draining()'
+last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.params.is_guest' 'store.is_draining()'
 last_copy "a guest makes up a map" gossip/lifecycle.rs ' if is_guest =>' ' if is_guest && false =>'
 last_copy "a guest that is cut off gives the map" gossip/lifecycle.rs ' && self.role != Role::CutOffGuest' ''
 
@@ -69,7 +69,7 @@ mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossi
 mutation "half a comparison is a verdict on a snapshot" src/core/gossip/rejoin.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/rejoin.rs \
-    'attempt.is_overdue(uptime_ms) && !identity.is_isolated' 'attempt.is_overdue(uptime_ms)' --test core_tests snapshot::
+    'attempt.is_overdue(uptime_ms) && !params.is_isolated' 'attempt.is_overdue(uptime_ms)' --test core_tests snapshot::
 mutation "a full member keeps others from exiting" src/core/gossip/confirmations.rs \
     'process.filled_revision >= self.revision' 'process.filled_revision > self.revision.max(1 << 60)' --test core_tests scheduler::members
 mutation "what found no room is sent again at once" src/core/gossip/events.rs \

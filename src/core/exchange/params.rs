@@ -5,9 +5,9 @@ use crate::core::wire::MapStatus;
 use std::net::IpAddr;
 
 /// How this node presents itself in an exchange. A node gets it from
-/// [`Rejoin::identity`](crate::core::gossip::Rejoin::identity).
+/// [`Rejoin::params`](crate::core::gossip::Rejoin::params).
 #[derive(Clone, Debug, Default)]
-pub struct Identity {
+pub struct ExchangeParams {
     /// For an initiator, the protocol version in which it opens. For a responder, its latest.
     pub protocol_version: u64,
     /// The name that both sides must share.
@@ -50,7 +50,7 @@ pub struct Identity {
     pub silent_peers: Vec<IpAddr>,
 }
 
-impl Identity {
+impl ExchangeParams {
     /// Anybody can call us, so a peer's claims count only if we called it, at a member's address.
     pub(super) fn trusts_peer(&self) -> bool {
         self.trust != ResponderTrust::Untrusted
