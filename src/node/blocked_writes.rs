@@ -2,7 +2,7 @@
 //! list to wake only the writes that then have enough confirmations.
 
 use super::workers::SessionId;
-use crate::core::gossip::{Members, Question, Replication};
+use crate::core::gossip::{Members, Replication, SyncPoint};
 
 #[derive(Default)]
 pub struct BlockedWrites {
@@ -19,8 +19,8 @@ impl BlockedWrites {
     }
 
     /// What all the writes together need of the members, so that they share the calls.
-    pub fn question(&self) -> Option<Question> {
-        self.writes.iter().map(|(_, replication)| replication.question).reduce(Question::join)
+    pub fn sync_point(&self) -> Option<SyncPoint> {
+        self.writes.iter().map(|(_, replication)| replication.sync_point).reduce(SyncPoint::join)
     }
 
     /// The sessions whose writes have all their confirmations.

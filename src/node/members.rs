@@ -29,10 +29,10 @@ pub fn describe_missing_replicas(
     replication: Replication,
     uptime_ms: u64,
 ) -> String {
-    let Replication { wanted, question } = replication;
+    let Replication { wanted, sync_point } = replication;
     let holders = replication.holders(members);
 
-    let is_fetching = question.call > 0;
+    let is_fetching = sync_point.call > 0;
     let deed = if is_fetching { "compared all keys with this pod" } else { "confirmed the write" };
     let count_of = |pods| {
         let confirmed = holders.count(pods);

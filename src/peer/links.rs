@@ -7,7 +7,7 @@
 
 use crate::core::gossip::{
     Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Now, Orders,
-    Outcome, Question, Scheduler,
+    Outcome, Scheduler, SyncPoint,
 };
 use crate::core::push::{Batch, Outbox};
 use crate::core::store::Store;
@@ -246,8 +246,8 @@ impl GossipHost for TcpHost {
         action(&mut self.node.state())
     }
 
-    fn awaited(&self) -> Option<Question> {
-        lock(&self.node.blocked_writes).question()
+    fn awaited(&self) -> Option<SyncPoint> {
+        lock(&self.node.blocked_writes).sync_point()
     }
 
     fn has_link(&mut self, peer: SocketAddr) -> bool {

@@ -9,7 +9,7 @@
 //! given us all its entries, in a call that began after the request.
 
 use super::group;
-use super::member::{Member, Question};
+use super::member::{Member, SyncPoint};
 use super::members::Members;
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ pub struct Holders<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Replication {
     pub wanted: ReplicaCount,
-    pub question: Question,
+    pub sync_point: SyncPoint,
 }
 
 /// How many other pods must hold a write: the value of the `replicas` parameter.
@@ -46,11 +46,11 @@ pub enum ReplicaCount {
 impl Replication {
     /// For a write that has led to this revision of our store.
     pub fn of_write(wanted: ReplicaCount, revision: u64) -> Self {
-        Self { wanted, question: Question { call: 0, revision } }
+        Self { wanted, sync_point: SyncPoint { call: 0, revision } }
     }
 
     pub fn holders(self, members: &Members) -> Holders<'_> {
-        Holders { members, revision: self.question.revision, first_call: self.question.call }
+        Holders { members, revision: self.sync_point.revision, first_call: self.sync_point.call }
     }
 
     pub fn is_complete(self, members: &Members, now_ms: u64) -> bool {
@@ -197,7 +197,7 @@ impl<'a> Holders<'a> {
     fn is_stalled(&self, member: &Member, now_ms: u64) -> bool {
         let stalled_at = member.staying_process().and_then(|process| process.stalled_at);
         let is_after_request =
-            |call: Question| call.revision >= self.revision && call.call >= self.first_call;
+            |call: SyncPoint| call.revision >= self.revision && call.call >= self.first_call;
 
         stalled_at.is_some_and(is_after_request) && !self.members.may_be_serving(member, now_ms)
     }

@@ -9,7 +9,7 @@
 //! - and hold our tombstones of the keys, if there are any.
 
 use super::confirmations::{ReplicaCount, Replication};
-use super::member::Question;
+use super::member::SyncPoint;
 use super::members::Members;
 use crate::core::store::{Observer, Put, Store, WallTime};
 
@@ -100,7 +100,7 @@ impl Deletion {
     pub fn replication(&self) -> Replication {
         // A tombstone beats every earlier write of its key, so a deleted key needs no fetch.
         let call = if self.missing() > 0 { self.first_call } else { 0 };
-        Replication { wanted: self.wanted, question: Question { call, revision: self.revision } }
+        Replication { wanted: self.wanted, sync_point: SyncPoint { call, revision: self.revision } }
     }
 
     /// How many keys the request has deleted.

@@ -9,7 +9,7 @@ use super::calls::MIN_TIMEOUT_MS;
 use super::events::Event;
 use super::isolation::{LastComplete, Now};
 use super::lifecycle::Ready;
-use super::member::Question;
+use super::member::SyncPoint;
 use super::members::TableChange;
 use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
 use super::state::GossipState;
@@ -66,7 +66,7 @@ pub trait GossipHost {
     fn with_state<T>(&mut self, action: impl FnOnce(&mut GossipState) -> T) -> T;
 
     /// What the writes that wait for replicas need of the members, if any write waits.
-    fn awaited(&self) -> Option<Question>;
+    fn awaited(&self) -> Option<SyncPoint>;
 
     fn has_link(&mut self, peer: SocketAddr) -> bool;
 
@@ -324,7 +324,7 @@ impl GossipLoop {
         &mut self,
         state: &mut GossipState,
         drained_revision: Option<u64>,
-        awaited: Option<Question>,
+        awaited: Option<SyncPoint>,
         now_ms: u64,
     ) {
         let GossipState { members, lifecycle, rejoin, .. } = state;
@@ -336,9 +336,9 @@ impl GossipLoop {
             Waiting::Nobody
         };
 
-        let drained = Question { call: 0, revision: drained_revision.unwrap_or(0) };
-        let question = drained.join(awaited.unwrap_or_default());
-        self.scheduler.follow_waiting(waiting, question, members, now_ms);
+        let drained = SyncPoint { call: 0, revision: drained_revision.unwrap_or(0) };
+        let sync_point = drained.join(awaited.unwrap_or_default());
+        self.scheduler.follow_waiting(waiting, sync_point, members, now_ms);
     }
 
     fn choose_calls(&mut self, state: &mut GossipState, orders: &mut Orders, now_ms: u64) {

@@ -84,7 +84,7 @@ pub struct Member {
     /// yet.
     pub(super) wanted: Option<Priority>,
     /// What our last call asked about. The default if the pod that is there now was never called.
-    pub(super) asked: Question,
+    pub(super) asked: SyncPoint,
     pub(super) back_off: BackOff,
     /// How many incomplete exchanges in a row have moved no record.
     pub(super) futile_calls: u8,
@@ -145,14 +145,14 @@ pub(super) enum Priority {
 /// A point in this node's history, given by a call and a revision. A member has to be called again
 /// if its last call was before the point that is wanted.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct Question {
+pub struct SyncPoint {
     /// The number of a call. Calls are numbered from 1 as they begin, across all members.
     pub call: u64,
     /// A revision of our store.
     pub revision: u64,
 }
 
-impl Question {
+impl SyncPoint {
     /// The earliest point that is before neither of the two.
     pub fn join(self, other: Self) -> Self {
         Self { call: self.call.max(other.call), revision: self.revision.max(other.revision) }
@@ -178,7 +178,7 @@ impl Member {
             join_exchanges: 0,
             is_named: false,
             wanted: None,
-            asked: Question::default(),
+            asked: SyncPoint::default(),
             back_off: BackOff::default(),
             futile_calls: 0,
             push: PushAgreement::Undecided,
@@ -199,7 +199,7 @@ impl Member {
         if !self.is_untried() {
             self.want(Priority::Soon);
         }
-        self.asked = Question::default();
+        self.asked = SyncPoint::default();
         self.health = Health::Untried;
         self.process = None;
         self.has_caught_up = false;
@@ -209,7 +209,7 @@ impl Member {
     /// far, which may have come before the pod had started.
     pub(super) fn record_named(&mut self) {
         self.is_named = true;
-        self.asked = Question::default();
+        self.asked = SyncPoint::default();
         self.back_off.reset();
         self.want(Priority::Join);
     }
@@ -417,7 +417,7 @@ pub struct Process {
     /// See [`Summary::outgrown_by`].
     pub(super) outgrown_size: Option<Size>,
     /// That call, if it has found the process [stalled](Summary::is_peer_stalled).
-    pub(super) stalled_at: Option<Question>,
+    pub(super) stalled_at: Option<SyncPoint>,
     /// Whether that call brought us everything that the process had.
     has_given_all: bool,
     /// The number of the latest call that did so; 0 if none has.
@@ -483,7 +483,7 @@ impl Process {
         self.holder = summary.reported_holder;
         self.outgrown_size = summary.outgrown_by;
         self.stalled_at =
-            summary.is_peer_stalled.then_some(Question { call, revision: summary.revision });
+            summary.is_peer_stalled.then_some(SyncPoint { call, revision: summary.revision });
         self.has_given_all = summary.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 

@@ -51,7 +51,7 @@ pub use gossip_loop::{Batching, Call, GossipHost, GossipLoop, LinkClosed, LinkSt
 pub use group::LargerPod;
 pub use isolation::{Epoch, HEARTBEAT_MS, Halted, Halts, Now};
 pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
-pub use member::{Failure, Member, Process, Question, SETTLED_MS};
+pub use member::{Failure, Member, Process, SETTLED_MS, SyncPoint};
 pub use members::Members;
 pub use own_address::is_own_address;
 pub use peer_exchange::answer_about_peers;

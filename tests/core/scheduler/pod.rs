@@ -6,7 +6,7 @@ use fastrand::Rng;
 use gossip_sidecar::push::Outbox;
 use gossip_sidecar::{
     Action, Completeness, Discovery, Environment, Event, Failure, Members, NameKind, Outcome,
-    PushAgreement, Question, Resolution, Scheduler, Summary, Waiting,
+    PushAgreement, Resolution, Scheduler, Summary, SyncPoint, Waiting,
 };
 
 pub struct Pod {
@@ -78,8 +78,8 @@ impl Pod {
         self.update_members();
 
         let Self { scheduler, members, outbox, .. } = self;
-        let question = Question { call: 0, revision: self.awaited_revision };
-        scheduler.follow_waiting(self.waiting, question, members, now_ms);
+        let sync_point = SyncPoint { call: 0, revision: self.awaited_revision };
+        scheduler.follow_waiting(self.waiting, sync_point, members, now_ms);
         scheduler.step(members, outbox, now_ms)
     }
 

@@ -4,7 +4,7 @@
 use super::promises::REPLICAS_TIMEOUT_US;
 use super::{Role, Simulator};
 use gossip_sidecar::api::ReplicaCount::{self, All, AtLeast, Ready};
-use gossip_sidecar::{Deletion, Entry, Question, UNOBSERVED, Version};
+use gossip_sidecar::{Deletion, Entry, SyncPoint, UNOBSERVED, Version};
 use std::slice;
 
 /// How often the daemon resumes a waiting request that nobody has woken.
@@ -27,8 +27,8 @@ struct ValueAtNode {
 }
 
 impl DeleteRequest {
-    pub(super) fn question(&self) -> Question {
-        self.deletion.replication().question
+    pub(super) fn sync_point(&self) -> SyncPoint {
+        self.deletion.replication().sync_point
     }
 }
 

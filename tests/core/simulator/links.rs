@@ -10,8 +10,8 @@ use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, node_at};
 use gossip_sidecar::push::{Batch, PushReader};
 use gossip_sidecar::{
-    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, Now, PushSupport, Question,
-    SMALL_SEGMENT_BYTES, Store, Summary,
+    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, Now, PushSupport,
+    SMALL_SEGMENT_BYTES, Store, Summary, SyncPoint,
 };
 use std::net::SocketAddr;
 
@@ -58,11 +58,12 @@ impl GossipHost for Host<'_> {
         action(&mut self.simulator.nodes[self.node].state)
     }
 
-    fn awaited(&self) -> Option<Question> {
+    fn awaited(&self) -> Option<SyncPoint> {
         let life = &self.simulator.nodes[self.node].life;
-        let write = life.awaited.last().map(|write| Question { call: 0, revision: write.revision });
-        let deletions = life.deletions.iter().map(|request| request.question());
-        deletions.chain(write).reduce(Question::join)
+        let write =
+            life.awaited.last().map(|write| SyncPoint { call: 0, revision: write.revision });
+        let deletions = life.deletions.iter().map(|request| request.sync_point());
+        deletions.chain(write).reduce(SyncPoint::join)
     }
 
     fn has_link(&mut self, peer: SocketAddr) -> bool {

@@ -2,7 +2,7 @@
 # The rules of src/core/gossip that ../mutations.sh breaks.
 
 mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/rejoin.rs '.or(Some(newest))' '.max(Some(newest))'
-waits "a write sits out the timer" scheduler.rs ' || asked.revision < self.question.revision' ''
+waits "a write sits out the timer" scheduler.rs ' || asked.revision < self.sync_point.revision' ''
 waits "holders sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
 serving "they hold nobody back" lifecycle.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
 serving "silent DNS holds nobody back" lifecycle.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
