@@ -3,7 +3,7 @@
 //! then wait for its replacement. A second signal cuts all steps short.
 
 use crate::core::disk::SaveReason;
-use crate::core::gossip::{Drain, DrainPhase, Event, Exit, Holders};
+use crate::core::gossip::{Drain, DrainPhase, Event, Exit, ReplicaAcks};
 use crate::node::{Node, SaveStatus, Snapshots};
 use crate::sys::logger;
 use crate::sys::signals::Signals;
@@ -138,7 +138,7 @@ fn describe_loss(node: &Node) -> String {
     let keys = store.live();
     drop(store);
 
-    let unconfirmed = Holders::of(&node.state().members, revision).unconfirmed();
+    let unconfirmed = ReplicaAcks::of(&node.state().members, revision).unconfirmed();
     let writes_are = match unconfirmed {
         0 => return "only one peer has everything".to_owned(),
         1 => "1 write is".to_owned(),

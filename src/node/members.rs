@@ -30,12 +30,12 @@ pub fn describe_missing_replicas(
     uptime_ms: u64,
 ) -> String {
     let Replication { wanted, sync_point } = replication;
-    let holders = replication.holders(members);
+    let acks = replication.acks(members);
 
     let is_fetching = sync_point.call > 0;
     let deed = if is_fetching { "compared all keys with this pod" } else { "confirmed the write" };
     let count_of = |pods| {
-        let confirmed = holders.count(pods);
+        let confirmed = acks.count(pods);
         format!("{confirmed} of {pods} other pods have {deed} so far")
     };
     if let ReplicaCount::AtLeast(pods) = wanted {
@@ -50,7 +50,7 @@ pub fn describe_missing_replicas(
     }
 
     let count = count_of(members.all().len());
-    let lacking = holders.lacking(wanted, uptime_ms);
+    let lacking = acks.lacking(wanted, uptime_ms);
     let addresses = join_abridged(&mut lacking.map(|address| address.to_string()));
     if addresses.is_empty() { count } else { format!("{count}; no confirmation from {addresses}") }
 }

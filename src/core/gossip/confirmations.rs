@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 const DRAIN_CONFIRMATIONS: usize = 2;
 
 /// The members that hold one revision of our store.
-pub struct Holders<'a> {
+pub struct ReplicaAcks<'a> {
     members: &'a Members,
     revision: u64,
     /// A holder has given us all its entries in this call or a later one; 0 demands nothing.
@@ -49,16 +49,20 @@ impl Replication {
         Self { wanted, sync_point: SyncPoint { call: 0, revision } }
     }
 
-    pub fn holders(self, members: &Members) -> Holders<'_> {
-        Holders { members, revision: self.sync_point.revision, first_call: self.sync_point.call }
+    pub fn acks(self, members: &Members) -> ReplicaAcks<'_> {
+        ReplicaAcks {
+            members,
+            revision: self.sync_point.revision,
+            first_call: self.sync_point.call,
+        }
     }
 
     pub fn is_complete(self, members: &Members, now_ms: u64) -> bool {
-        self.holders(members).suffice(self.wanted, now_ms)
+        self.acks(members).suffice(self.wanted, now_ms)
     }
 }
 
-impl<'a> Holders<'a> {
+impl<'a> ReplicaAcks<'a> {
     pub fn of(members: &'a Members, revision: u64) -> Self {
         Self { members, revision, first_call: 0 }
     }
@@ -96,15 +100,15 @@ impl<'a> Holders<'a> {
     /// An unlisted node may belong to another group with the same `CLUSTER` name. So it counts only
     /// in the place of a listed node that is missing or cannot take the writes.
     pub fn count(&self, wanted: usize) -> usize {
-        let all_holders = self.count_nodes(&|member| self.include(member));
-        let listed_holders = self.count_nodes(&|member| member.is_listed && self.include(member));
-        if listed_holders == all_holders {
-            return all_holders;
+        let all_acks = self.count_nodes(&|member| self.include(member));
+        let listed_acks = self.count_nodes(&|member| member.is_listed && self.include(member));
+        if listed_acks == all_acks {
+            return all_acks;
         }
 
         let listed_able = self.count_nodes(&|member| member.is_listed && self.can_hold(member));
         let places_for_unlisted = wanted.saturating_sub(listed_able);
-        all_holders.min(listed_holders + places_for_unlisted)
+        all_acks.min(listed_acks + places_for_unlisted)
     }
 
     /// The members that a write with `replicas=all` or `replicas=ready` still waits for.
@@ -136,7 +140,7 @@ impl<'a> Holders<'a> {
         let members = self.members.all();
         match self.count(DRAIN_CONFIRMATIONS) {
             0 => false,
-            holders => holders >= DRAIN_CONFIRMATIONS || members.iter().all(needs_no_more),
+            acks => acks >= DRAIN_CONFIRMATIONS || members.iter().all(needs_no_more),
         }
     }
 

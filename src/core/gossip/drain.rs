@@ -4,7 +4,7 @@
 //! A pod whose hand-over has found no taker holds the *last copy* of its keys. If such a pod has
 //! time left, it stays for the pod that replaces it, but takes no more writes.
 
-use super::confirmations::Holders;
+use super::confirmations::ReplicaAcks;
 use super::group;
 use super::members::Members;
 use super::state::GossipState;
@@ -90,7 +90,7 @@ impl Drain {
     /// once peers hold what it had when the drain began, or halfway through the timeout.
     pub fn poll(&self, store: &mut Store, members: &Members, uptime_ms: u64) -> DrainPhase {
         let peers_hold_initial_writes =
-            Holders::of(members, self.initial_revision).have_taken_over();
+            ReplicaAcks::of(members, self.initial_revision).have_taken_over();
         if peers_hold_initial_writes {
             store.close_to_peers();
         }
@@ -126,7 +126,7 @@ impl Drain {
             None
         } else if revision == 0 {
             Some(Exit::NothingToHandOver)
-        } else if Holders::of(members, revision).have_taken_over() {
+        } else if ReplicaAcks::of(members, revision).have_taken_over() {
             Some(Exit::HandedOver)
         } else if is_list_current && group::may_exit_alone(members) && !awaits_successor {
             Some(Exit::Alone)
@@ -145,7 +145,7 @@ impl Drain {
 /// Whether this node has keys that no remaining peer has confirmed. Only a pod of the group counts,
 /// since nothing replaces a guest or a process outside Kubernetes.
 fn is_pod_with_last_copy(store: &Store, members: &Members) -> bool {
-    let unconfirmed = Holders::of(members, store.hand_over_revision()).unconfirmed();
+    let unconfirmed = ReplicaAcks::of(members, store.hand_over_revision()).unconfirmed();
     members.discovery.is_pod() && store.live() > 0 && unconfirmed > 0
 }
 

@@ -41,7 +41,7 @@ mod calls;
 
 pub use calls::{MAX_OPENED, TokenBucket};
 pub use clock_fault::{CLOCK_WARNING_MS, ClockFault};
-pub use confirmations::{Holders, ReplicaCount, Replication};
+pub use confirmations::{ReplicaAcks, ReplicaCount, Replication};
 pub use degraded::{Cause, MAX_DEGRADED_MS};
 pub use deletion::Deletion;
 pub use discovery::{Discovery, Environment, NameKind, Resolution, dns_lag_ms};

@@ -9,8 +9,8 @@ use gossip_sidecar::Resolution::{
 };
 use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::{
-    Discovery, Drain, DrainPhase, Environment, Exit, Holders, Lifecycle, Limits, Loaded, Members,
-    NameKind, ReadyTimeout, Store, Summary,
+    Discovery, Drain, DrainPhase, Environment, Exit, Lifecycle, Limits, Loaded, Members, NameKind,
+    ReadyTimeout, ReplicaAcks, Store, Summary,
 };
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
@@ -52,7 +52,7 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
         assert_eq!(life.may_lack_keys(&members, 0), may_have_peers, "{answers:?}");
         assert_eq!(life.poll_readiness(&members, 0).is_some(), is_alone, "{answers:?}");
-        assert_eq!(Holders::of(&members, 1).suffice(All, 0), is_alone, "{answers:?}");
+        assert_eq!(ReplicaAcks::of(&members, 1).suffice(All, 0), is_alone, "{answers:?}");
 
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
         let _ = store.put("key", [1].into(), None, 1_000);
@@ -79,8 +79,8 @@ fn a_truncated_answer_does_not_tell_who_all_are() {
     {
         let mut members = members_after(&[answer]);
         confirm(&mut members, 7);
-        assert_eq!(Holders::of(&members, 1).count(2), 1);
-        assert_eq!(Holders::of(&members, 1).suffice(All, 0), is_all);
+        assert_eq!(ReplicaAcks::of(&members, 1).count(2), 1);
+        assert_eq!(ReplicaAcks::of(&members, 1).suffice(All, 0), is_all);
     }
 }
 
@@ -121,7 +121,7 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
 
         confirm(&mut members, restart);
         assert!(
-            !Holders::of(&members, 1).suffice(All, 0)
+            !ReplicaAcks::of(&members, 1).suffice(All, 0)
                 && !members.may_reuse_connection(to_address(1))
         );
 
@@ -129,7 +129,8 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
             confirm(&mut members, restart);
         }
         assert!(
-            Holders::of(&members, 1).suffice(All, 0) && members.may_reuse_connection(to_address(1))
+            ReplicaAcks::of(&members, 1).suffice(All, 0)
+                && members.may_reuse_connection(to_address(1))
         );
     }
 
@@ -137,7 +138,7 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
     for turn in 0..20 {
         confirm(&mut members, 10 + turn % 2);
         assert!(
-            !Holders::of(&members, 1).suffice(All, 0)
+            !ReplicaAcks::of(&members, 1).suffice(All, 0)
                 && !members.may_reuse_connection(to_address(1))
         );
     }
@@ -149,10 +150,10 @@ fn an_old_answer_does_not_tell_who_all_are() {
     let mut members = members_after(&[Complete(to_addresses(&[OWN, 1]))]);
     confirm(&mut members, 7);
     members.record_look_up(0, Complete(to_addresses(&[OWN, 1])), 200);
-    assert!(!Holders::of(&members, 1).suffice(All, 5_000));
+    assert!(!ReplicaAcks::of(&members, 1).suffice(All, 5_000));
 
     members.record_look_up(0, Complete(to_addresses(&[OWN, 1])), 5_000);
-    assert!(Holders::of(&members, 1).suffice(All, 5_000));
+    assert!(ReplicaAcks::of(&members, 1).suffice(All, 5_000));
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use gossip_sidecar::api::ReplicaCount::All;
 use gossip_sidecar::group;
-use gossip_sidecar::{Completeness, Failure, Holders, Members, Summary};
+use gossip_sidecar::{Completeness, Failure, Members, ReplicaAcks, Summary};
 
 fn listing(addresses: &[u32]) -> Members {
     let mut members = Members::default();
@@ -50,8 +50,8 @@ fn fail(members: &mut Members, address: u32) {
 }
 
 /// How many nodes count as holders of a revision, for a write that wants two.
-fn holders(members: &Members, revision: u64) -> usize {
-    Holders::of(members, revision).count(2)
+fn acks(members: &Members, revision: u64) -> usize {
+    ReplicaAcks::of(members, revision).count(2)
 }
 
 /// Makes these calls twice over, since a holder has to respond again after any newcomer.
@@ -65,34 +65,35 @@ fn after_calls(mut members: Members, exchanges: &[(u32, Summary)]) -> Members {
 #[test]
 fn a_process_confirms_what_there_was_before_its_last_complete_exchange() {
     let mut members = listing(&[1, 2]);
-    assert_eq!(holders(&members, 0), 0, "nobody is known yet");
+    assert_eq!(acks(&members, 0), 0, "nobody is known yet");
 
     call(&mut members, 1, confirming(7, 5));
-    assert_eq!(holders(&members, 5), 1);
-    assert_eq!(holders(&members, 6), 0);
+    assert_eq!(acks(&members, 5), 1);
+    assert_eq!(acks(&members, 6), 0);
 
     members = after_calls(members, &[(1, confirming(7, 5)), (2, confirming(8, 6))]);
-    assert_eq!(holders(&members, 5), 2);
-    assert_eq!(holders(&members, 6), 1);
+    assert_eq!(acks(&members, 5), 2);
+    assert_eq!(acks(&members, 6), 1);
 
     let incomplete = Summary { is_confirmed_by_peer: false, ..confirming(7, 9) };
     call(&mut members, 1, incomplete);
-    assert_eq!(holders(&members, 5), 2, "7 still has what it confirmed earlier");
-    assert_eq!(holders(&members, 9), 0);
+    assert_eq!(acks(&members, 5), 2, "7 still has what it confirmed earlier");
+    assert_eq!(acks(&members, 9), 0);
 }
 
 #[test]
 fn one_process_counts_once_at_several_addresses() {
     let members = after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(7, 5))]);
-    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(acks(&members, 5), 1);
 }
 
 #[test]
 fn who_lacks_a_write_is_named() {
     let mut members =
         after_calls(listing(&[1, 2, 3]), &[(1, confirming(7, 5)), (2, confirming(8, 4))]);
-    let lacking =
-        |members: &Members, revision| to_numbers(Holders::of(members, revision).lacking(All, 0));
+    let lacking = |members: &Members, revision| {
+        to_numbers(ReplicaAcks::of(members, revision).lacking(All, 0))
+    };
     assert_eq!(lacking(&members, 5), [2, 3]);
     assert_eq!(lacking(&members, 4), [3]);
 
@@ -106,27 +107,27 @@ fn who_lacks_a_write_is_named() {
 #[test]
 fn a_restarted_process_does_not_count_twice() {
     let members = after_calls(listing(&[1]), &[(1, confirming(7, 5)), (1, confirming(8, 2))]);
-    assert_eq!(holders(&members, 2), 1);
-    assert_eq!(holders(&members, 5), 0);
+    assert_eq!(acks(&members, 2), 1);
+    assert_eq!(acks(&members, 5), 0);
 }
 
 #[test]
 fn a_process_counts_only_while_it_responds_at_a_listed_address() {
     let mut members =
         after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(8, 5))]);
-    assert_eq!(holders(&members, 5), 2);
+    assert_eq!(acks(&members, 5), 2);
 
     fail(&mut members, 1);
-    assert_eq!(holders(&members, 5), 1, "it was killed");
+    assert_eq!(acks(&members, 5), 1, "it was killed");
 
     be_called(&mut members, confirming(7, 0));
-    assert_eq!(holders(&members, 5), 1, "an incoming call proves nothing");
+    assert_eq!(acks(&members, 5), 1, "an incoming call proves nothing");
 
     call(&mut members, 1, confirming(7, 0));
-    assert_eq!(holders(&members, 5), 2, "it was merely slow");
+    assert_eq!(acks(&members, 5), 2, "it was merely slow");
 
     members.set_listed(&to_addresses(&[1, 3]), 0);
-    assert_eq!(holders(&members, 0), 1);
+    assert_eq!(acks(&members, 0), 1);
     assert_eq!(members.all().len(), 2);
 }
 
@@ -135,11 +136,11 @@ fn an_exchange_that_a_peer_opens_confirms_nothing() {
     let mut members = after_calls(listing(&[1]), &[(1, confirming(7, 2))]);
     be_called(&mut members, confirming(7, 5));
     be_called(&mut members, confirming(8, 5));
-    assert_eq!(holders(&members, 5), 0);
-    assert_eq!(holders(&members, 2), 1);
+    assert_eq!(acks(&members, 5), 0);
+    assert_eq!(acks(&members, 2), 1);
 
     be_called(&mut members, draining(7, 5));
-    assert_eq!(holders(&members, 2), 0, "a caller that says it drains is believed");
+    assert_eq!(acks(&members, 2), 0, "a caller that says it drains is believed");
 }
 
 #[test]
@@ -147,36 +148,36 @@ fn a_node_that_drains_does_not_count_any_more() {
     let mut members =
         after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, confirming(8, 5))]);
     call(&mut members, 1, draining(7, 5));
-    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(acks(&members, 5), 1);
 
     members = after_calls(members, &[(1, confirming(9, 5)), (2, confirming(8, 5))]);
-    assert_eq!(holders(&members, 5), 2, "another process has taken its address");
+    assert_eq!(acks(&members, 5), 2, "another process has taken its address");
 }
 
 #[test]
 fn whoever_confirmed_before_a_newcomer_has_to_respond_once_more() {
     let mut members = listing(&[1, 2]);
     call(&mut members, 1, confirming(7, 5));
-    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(acks(&members, 5), 1);
 
     call(&mut members, 2, confirming(8, 5));
-    assert_eq!(holders(&members, 5), 1, "7 may be gone, and 8 may have replaced it");
-    assert_eq!(Holders::of(&members, 5).unconfirmed(), 0);
+    assert_eq!(acks(&members, 5), 1, "7 may be gone, and 8 may have replaced it");
+    assert_eq!(ReplicaAcks::of(&members, 5).unconfirmed(), 0);
 
     fail(&mut members, 1);
-    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(acks(&members, 5), 1);
 
     call(&mut members, 1, confirming(7, 0));
-    assert_eq!(holders(&members, 5), 2);
+    assert_eq!(acks(&members, 5), 2);
 
     be_called(&mut members, confirming(9, 0));
-    assert_eq!(holders(&members, 5), 2, "9 has not responded to us");
+    assert_eq!(acks(&members, 5), 2, "9 has not responded to us");
 }
 
 #[test]
 fn a_drain_needs_two_holders_that_stay() {
     let mut members = listing(&[1, 2, 3, 4]);
-    assert!(!Holders::of(&members, 0).have_taken_over(), "nobody is known yet");
+    assert!(!ReplicaAcks::of(&members, 0).have_taken_over(), "nobody is known yet");
 
     for (address, summary, is_enough) in [
         (1, draining(7, 5), false),
@@ -187,11 +188,15 @@ fn a_drain_needs_two_holders_that_stay() {
         (3, confirming(8, 5), true),
     ] {
         call(&mut members, address, summary);
-        assert_eq!(Holders::of(&members, 5).have_taken_over(), is_enough, "{address} {summary:?}");
+        assert_eq!(
+            ReplicaAcks::of(&members, 5).have_taken_over(),
+            is_enough,
+            "{address} {summary:?}"
+        );
     }
 
     fail(&mut members, 4);
-    assert!(!Holders::of(&members, 5).have_taken_over(), "it is gone again");
+    assert!(!ReplicaAcks::of(&members, 5).have_taken_over(), "it is gone again");
 }
 
 #[test]
@@ -203,76 +208,79 @@ fn a_full_member_needs_no_more_than_what_fits() {
         ..confirming(7, revision)
     };
     let mut members = after_calls(listing(&[1, 2]), &[(1, full(5))]);
-    assert!(!Holders::of(&members, 5).have_taken_over(), "one at least must hold everything");
+    assert!(!ReplicaAcks::of(&members, 5).have_taken_over(), "one at least must hold everything");
 
     members = after_calls(members, &[(1, full(5)), (2, confirming(8, 6))]);
-    assert!(Holders::of(&members, 5).have_taken_over());
-    assert!(!Holders::of(&members, 6).have_taken_over());
+    assert!(ReplicaAcks::of(&members, 5).have_taken_over());
+    assert!(!ReplicaAcks::of(&members, 6).have_taken_over());
 
     members.drain();
     call(&mut members, 2, confirming(8, 6));
-    assert!(!Holders::of(&members, 5).have_taken_over(), "it may have room by now");
+    assert!(!ReplicaAcks::of(&members, 5).have_taken_over(), "it may have room by now");
 }
 
 #[test]
 fn where_fewer_than_two_nodes_stay_a_drain_needs_all_of_them() {
     let one = after_calls(listing(&[1]), &[(1, confirming(7, 5))]);
-    assert!(Holders::of(&one, 5).have_taken_over() && !Holders::of(&one, 6).have_taken_over());
+    assert!(
+        ReplicaAcks::of(&one, 5).have_taken_over() && !ReplicaAcks::of(&one, 6).have_taken_over()
+    );
 
     let two_addresses = after_calls(listing(&[1, 2]), &[(1, confirming(7, 5))]);
-    assert!(!Holders::of(&two_addresses, 5).have_taken_over(), "2 may be another node");
+    assert!(!ReplicaAcks::of(&two_addresses, 5).have_taken_over(), "2 may be another node");
 
     let one_node = after_calls(two_addresses, &[(2, confirming(7, 5))]);
-    assert!(Holders::of(&one_node, 5).have_taken_over());
+    assert!(ReplicaAcks::of(&one_node, 5).have_taken_over());
 
     let mut one_leaves =
         after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, draining(8, 5))]);
-    assert!(Holders::of(&one_leaves, 5).have_taken_over());
+    assert!(ReplicaAcks::of(&one_leaves, 5).have_taken_over());
 
     fail(&mut one_leaves, 2);
-    assert!(Holders::of(&one_leaves, 5).have_taken_over(), "it has left, as it said");
+    assert!(ReplicaAcks::of(&one_leaves, 5).have_taken_over(), "it has left, as it said");
 }
 
 #[test]
 fn nodes_that_all_drain_do_not_take_over_from_each_other() {
     let mut members = after_calls(listing(&[1, 2]), &[(1, draining(7, 5)), (2, draining(8, 5))]);
     assert!(
-        !Holders::of(&members, 0).have_taken_over() && !Holders::of(&members, 5).have_taken_over()
+        !ReplicaAcks::of(&members, 0).have_taken_over()
+            && !ReplicaAcks::of(&members, 5).have_taken_over()
     );
-    assert_eq!(Holders::of(&members, 5).unconfirmed(), 5);
+    assert_eq!(ReplicaAcks::of(&members, 5).unconfirmed(), 5);
 
     members.set_listed(&[], 0);
-    assert!(!Holders::of(&members, 0).have_taken_over(), "nobody is left");
+    assert!(!ReplicaAcks::of(&members, 0).have_taken_over(), "nobody is left");
     assert!(!group::may_exit_alone(&members));
 
     members.set_listed(&to_addresses(&[3]), 0);
     call(&mut members, 3, confirming(9, 5));
-    assert!(Holders::of(&members, 5).have_taken_over(), "a node that replaces them");
+    assert!(ReplicaAcks::of(&members, 5).have_taken_over(), "a node that replaces them");
 }
 
 #[test]
 fn a_drain_must_be_confirmed_anew() {
     let mut members = after_calls(listing(&[1]), &[(1, confirming(7, 5))]);
     members.drain();
-    assert_eq!(holders(&members, 5), 0);
-    assert_eq!(Holders::of(&members, 5).unconfirmed(), 5);
+    assert_eq!(acks(&members, 5), 0);
+    assert_eq!(ReplicaAcks::of(&members, 5).unconfirmed(), 5);
 
     call(&mut members, 1, confirming(7, 5));
-    assert_eq!(holders(&members, 5), 1);
-    assert_eq!(Holders::of(&members, 5).unconfirmed(), 0);
+    assert_eq!(acks(&members, 5), 1);
+    assert_eq!(ReplicaAcks::of(&members, 5).unconfirmed(), 0);
 }
 
 #[test]
 fn what_nobody_holds_is_counted() {
     let mut members = listing(&[1, 2]);
-    assert_eq!(Holders::of(&members, 9).unconfirmed(), 9);
+    assert_eq!(ReplicaAcks::of(&members, 9).unconfirmed(), 9);
 
     members = after_calls(members, &[(1, confirming(7, 5)), (2, confirming(8, 7))]);
-    assert_eq!(Holders::of(&members, 9).unconfirmed(), 2);
+    assert_eq!(ReplicaAcks::of(&members, 9).unconfirmed(), 2);
 
     fail(&mut members, 2);
-    assert_eq!(Holders::of(&members, 9).unconfirmed(), 4);
-    assert_eq!(Holders::of(&members, 3).unconfirmed(), 0);
+    assert_eq!(ReplicaAcks::of(&members, 9).unconfirmed(), 4);
+    assert_eq!(ReplicaAcks::of(&members, 3).unconfirmed(), 0);
 }
 
 #[test]
@@ -313,7 +321,7 @@ fn all_are_compared_once_each_listed_address_has_given_all_that_it_has() {
 fn what_is_known_of_an_address_stays_while_it_is_listed() {
     let mut members = after_calls(listing(&[1, 2]), &[(2, confirming(7, 5))]);
     members.set_listed(&to_addresses(&[2, 3]), 0);
-    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(acks(&members, 5), 1);
 }
 
 #[test]
@@ -339,7 +347,7 @@ fn any_number_of_callers_costs_no_confirmation() {
         be_called(&mut members, confirming(node, 1));
         members.record_caller(to_address(9), &confirming(node, 1), 0);
     }
-    assert_eq!(holders(&members, 5), 1);
+    assert_eq!(acks(&members, 5), 1);
 }
 
 /// A DELETE of a key that nobody has waits for revision 0.
@@ -353,6 +361,6 @@ fn an_unlisted_pod_does_not_stand_in_for_a_listed_one_when_nothing_was_written()
 
     call(&mut members, 1, confirming(7, 0));
     call(&mut members, 2, confirming(8, 0));
-    assert_eq!(Holders::of(&members, 0).count(2), 1, "only the newcomer has responded lately");
-    assert_eq!(Holders::of(&members, 0).count(1), 0);
+    assert_eq!(ReplicaAcks::of(&members, 0).count(2), 1, "only the newcomer has responded lately");
+    assert_eq!(ReplicaAcks::of(&members, 0).count(1), 0);
 }

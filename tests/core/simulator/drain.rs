@@ -2,7 +2,7 @@
 
 use super::node::Notice;
 use super::{Event, Simulator};
-use gossip_sidecar::{Drain, DrainPhase, Exit, Holders, Version};
+use gossip_sidecar::{Drain, DrainPhase, Exit, ReplicaAcks, Version};
 
 impl Simulator {
     /// A node gets SIGTERM: it hands over what it has, and exits.
@@ -79,7 +79,7 @@ impl Simulator {
         let process = &self.nodes[node];
         let revision = process.store.hand_over_revision();
         let claims_a_holder =
-            revision > 0 && Holders::of(&process.state.members, revision).unconfirmed() == 0;
+            revision > 0 && ReplicaAcks::of(&process.state.members, revision).unconfirmed() == 0;
         let may_holder_have_died = self.recent_deaths(node).next().is_some();
         if !claims_a_holder || may_holder_have_died {
             return;
