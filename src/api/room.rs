@@ -3,7 +3,7 @@
 
 use crate::api::encoding::{Sink, format_key_count};
 use crate::api::units::{readable_duration, readable_size};
-use crate::core::store::{Contact, Holder, Store};
+use crate::core::store::{Contact, Store, TtlSource};
 
 /// The header in which `/problems` and `/stats` carry the account of a nearly full map to `check` and `du`.
 pub const ROOM_HEADER: &str = "Room";
@@ -58,17 +58,17 @@ pub fn describe(store: &Store, wall_ms: u64) -> String {
 fn write_step_for_tombstones(text: &mut String, store: &Store, wall_ms: u64) {
     let ttl = readable_duration(store.expiry.ttl_ms());
 
-    let is_longer = |holder: &Holder| holder.ttl_ms > store.expiry.own_ttl_ms();
-    let Some(holder) = store.expiry.holder().filter(is_longer) else {
+    let is_longer = |ttl_source: &TtlSource| ttl_source.ttl_ms > store.expiry.own_ttl_ms();
+    let Some(ttl_source) = store.expiry.ttl_source().filter(is_longer) else {
         return write!(text, "roll out a TOMBSTONE_TTL shorter than {ttl}, or ");
     };
 
     write!(
         text,
         "replace the pod at {}, whose TOMBSTONE_TTL of {ttl} holds the purge up",
-        holder.pod
+        ttl_source.pod
     );
-    let wait = match holder.contact {
+    let wait = match ttl_source.contact {
         Contact::Answers => return text.push_str(", or "),
         Contact::Silent { until_ms } => {
             readable_duration(until_ms.saturating_sub(store.uptime_ms(wall_ms)))
@@ -151,15 +151,15 @@ mod tests {
         delete_all(&mut store);
         store.note_time(NOW_MS, 0);
 
-        let mut holder =
-            Holder { ttl_ms: 7_200_000, pod: [10, 0, 0, 7].into(), contact: Contact::Answers };
-        store.expiry.follow(Some(holder));
+        let mut ttl_source =
+            TtlSource { ttl_ms: 7_200_000, pod: [10, 0, 0, 7].into(), contact: Contact::Answers };
+        store.expiry.follow(Some(ttl_source));
         assert!(
             steps(&store).starts_with("replace the pod at 10.0.0.7, whose TOMBSTONE_TTL of 2 h")
         );
 
-        holder.contact = Contact::Silent { until_ms: 120_000 };
-        store.expiry.follow(Some(holder));
+        ttl_source.contact = Contact::Silent { until_ms: 120_000 };
+        store.expiry.follow(Some(ttl_source));
         assert!(steps(&store).contains("if it is gone, wait 2 min"), "{}", steps(&store));
     }
 }

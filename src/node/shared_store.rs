@@ -220,11 +220,11 @@ mod tests {
     #[test]
     fn a_panic_does_not_leave_the_store_locked() {
         let shared = shared();
-        let holder = || {
+        let ttl_source = || {
             let _store = shared.lock();
             panic!("on purpose");
         };
-        assert!(std::thread::scope(|scope| scope.spawn(holder).join()).is_err());
+        assert!(std::thread::scope(|scope| scope.spawn(ttl_source).join()).is_err());
 
         assert!(shared.store.is_poisoned());
         assert_eq!(shared.lock().live(), 0);

@@ -17,7 +17,7 @@
 //! | seems gone | suspect or draining |
 
 use crate::core::exchange::{PushAgreement, Summary};
-use crate::core::store::{Holder, KnownToHave, Size};
+use crate::core::store::{KnownToHave, Size, TtlSource};
 use crate::core::wire::MapStatus;
 use std::net::SocketAddr;
 
@@ -412,8 +412,8 @@ pub struct Process {
     pub(super) map_status: MapStatus,
     /// Whether it said then that it is full.
     is_full: bool,
-    /// See [`Summary::reported_holder`].
-    pub(super) holder: Option<Holder>,
+    /// See [`Summary::reported_ttl_source`].
+    pub(super) ttl_source: Option<TtlSource>,
     /// See [`Summary::outgrown_by`].
     pub(super) outgrown_size: Option<Size>,
     /// That call, if it has found the process [stalled](Summary::is_peer_stalled).
@@ -480,7 +480,7 @@ impl Process {
         self.responded_ms = now_ms;
         self.map_status = summary.map_status_of_peer();
         self.is_full = summary.peer_is_full;
-        self.holder = summary.reported_holder;
+        self.ttl_source = summary.reported_ttl_source;
         self.outgrown_size = summary.outgrown_by;
         self.stalled_at =
             summary.is_peer_stalled.then_some(SyncPoint { call, revision: summary.revision });

@@ -32,9 +32,9 @@ pub(super) fn complete_params(
 
     // A pod's tombstone TTL counts until its drain is known, even if DNS has dropped the pod.
     let is_silent = |&address: &SocketAddr| members.get(address).is_none_or(Member::is_failing);
-    let silent_holders = members.tombstone_ttls.undrained().filter(is_silent);
+    let silent_ttl_sources = members.tombstone_ttls.undrained().filter(is_silent);
 
-    let addresses = unexplained.map(|member| member.address).chain(silent_holders);
+    let addresses = unexplained.map(|member| member.address).chain(silent_ttl_sources);
     let nameable = addresses.filter(|&address| address != peer && address.port() == peer.port());
 
     let process = members.get(peer).and_then(|member| member.process.as_deref());

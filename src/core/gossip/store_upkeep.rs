@@ -79,7 +79,9 @@ impl GossipState {
     pub(super) fn apply_tombstone_ttl(&mut self, store: &mut Store, now_ms: u64) {
         let Members { tombstone_ttls, members, departures, .. } = &mut self.members;
         let own_ttl_ms = store.expiry.own_ttl_ms();
-        store.expiry.follow(tombstone_ttls.poll_holder(members, departures, own_ttl_ms, now_ms));
+        store
+            .expiry
+            .follow(tombstone_ttls.poll_ttl_source(members, departures, own_ttl_ms, now_ms));
     }
 
     /// Tells the store which of its tombstones need not wait for peers any more.

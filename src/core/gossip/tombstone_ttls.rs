@@ -7,7 +7,7 @@
 use super::departures::Departures;
 use super::member::Member;
 use crate::core::exchange::Summary;
-use crate::core::store::{Contact, Holder};
+use crate::core::store::{Contact, TtlSource};
 use std::net::SocketAddr;
 
 /// How long a pod's TTL counts after the pod has last answered.
@@ -65,13 +65,13 @@ impl TombstoneTtls {
 
 impl TombstoneTtls {
     /// Forgets the TTLs that no longer count. Returns the pod whose TTL applies, unless ours does.
-    pub fn poll_holder(
+    pub fn poll_ttl_source(
         &mut self,
         members: &[Member],
         departures: &Departures,
         own_ttl_ms: u64,
         now_ms: u64,
-    ) -> Option<Holder> {
+    ) -> Option<TtlSource> {
         // A listed pod that has never answered may be as old as the pods that have drained. Their
         // TTL stands in for its own, or a roll-out during its absence would bring deleted keys back.
         let is_unknown =
@@ -93,14 +93,14 @@ impl TombstoneTtls {
             let address = unknown_pod.filter(|_| stated.has_drained).unwrap_or(stated.address);
             let silent = Contact::Silent { until_ms: stated.until_ms };
             let contact = if answers(address) { Contact::Answers } else { silent };
-            Holder { ttl_ms: stated.ttl_ms, pod: address.ip(), contact }
+            TtlSource { ttl_ms: stated.ttl_ms, pod: address.ip(), contact }
         });
 
         // A pod that has started after the holder fell silent hears of the holder from its peers.
-        let reported = members.iter().filter_map(|member| member.staying_process()?.holder);
+        let reported = members.iter().filter_map(|member| member.staying_process()?.ttl_source);
 
         // Of equal TTLs the last one wins, so that what this node knows itself is passed on.
-        let longest = reported.chain(known).max_by_key(|holder| holder.ttl_ms);
-        longest.filter(|holder| holder.ttl_ms > own_ttl_ms || self.is_guest)
+        let longest = reported.chain(known).max_by_key(|ttl_source| ttl_source.ttl_ms);
+        longest.filter(|ttl_source| ttl_source.ttl_ms > own_ttl_ms || self.is_guest)
     }
 }

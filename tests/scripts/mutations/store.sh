@@ -15,7 +15,7 @@ mutation "an expired tombstone is merged like any other" src/core/store/map.rs \
 mutation "a tombstone is purged too early" src/core/store/expiry.rs \
     '.saturating_add(self.ttl_ms())' '.saturating_add(self.ttl_ms() / 2)' --test core_tests store::
 mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
-    'self.holder = holder;' 'let _ = holder;' --test core_tests scenarios::tombstone_ttls
+    'self.ttl_source = ttl_source;' 'let _ = ttl_source;' --test core_tests scenarios::tombstone_ttls
 mutation "an expired value is still readable" src/core/store/map.rs \
     'entry.has_value(self.cluster_time_ms(wall_ms))' \
     'entry.has_value(self.cluster_time_ms(wall_ms).min(0))' --test core_tests store::

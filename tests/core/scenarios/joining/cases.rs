@@ -262,8 +262,9 @@ fn the_tombstone_ttl_of_a_pod_that_has_joined_counts_as_soon_as_dns_lists_it() {
     let pod = simulator.join();
     simulator.run_for(CACHE_US / 2);
 
-    let follows_ttl =
-        |simulator: &Simulator, old: usize| simulator.nodes[old].store.expiry.holder().is_some();
+    let follows_ttl = |simulator: &Simulator, old: usize| {
+        simulator.nodes[old].store.expiry.ttl_source().is_some()
+    };
     assert!(!(0..pod).any(|old| follows_ttl(&simulator, old)));
 
     simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..=pod as u32)));

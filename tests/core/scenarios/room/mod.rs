@@ -73,8 +73,8 @@ impl Group<'_> {
     fn describe(&self) -> String {
         let describe = |node: usize| {
             let store = &self.simulator.nodes[node].store;
-            let (size, holder) = (store.size(), store.expiry.holder());
-            format!("node {node}: {size:?}, full: {}, {holder:?}\n", store.is_full())
+            let (size, ttl_source) = (store.size(), store.expiry.ttl_source());
+            format!("node {node}: {size:?}, full: {}, {ttl_source:?}\n", store.is_full())
         };
         self.simulator.live().map(describe).collect()
     }
