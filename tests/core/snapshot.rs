@@ -242,7 +242,7 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
     let mut writer = store_with(2, &values("late", 1));
     let file = save_while(&mut node, &[], SHARDS, |node| {
         exchange(node, &mut writer, WALL_MS);
-        assert_eq!(node.proof.seen_revisions.revision_of(2), Some(1));
+        assert_eq!(node.proof.version_vector.revision_of(2), Some(1));
     });
 
     let mut restored = restore(&file, 3).store;
@@ -266,7 +266,7 @@ fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
     let mut restored = restore(&file, 3);
     let _ = restored.store.merge(latecomer, WALL_MS);
 
-    assert_eq!(Some(restored.store.set_checkpoint()), witness.proof.seen_revisions.revision_of(1));
+    assert_eq!(Some(restored.store.set_checkpoint()), witness.proof.version_vector.revision_of(1));
 
     assert_eq!(restored.rejoin(&mut witness).purged, 0);
     assert!(restored.store.entry("latecomer").is_some());

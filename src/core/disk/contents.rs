@@ -3,7 +3,7 @@
 //! as on the wire.
 
 use super::progress::Progress;
-use crate::core::store::{Entry, SeenRevision};
+use crate::core::store::{Entry, VectorItem};
 use crate::core::wire::{MAX_LINE_BYTES, Message, ReadError};
 use std::fmt;
 use std::io::{self, BufRead, Read};
@@ -12,7 +12,7 @@ use std::io::{self, BufRead, Read};
 pub(super) enum Part {
     Record(Entry),
     /// Processes, each with the revision up to which the file's writer had all of its changes.
-    Seen(Vec<SeenRevision>),
+    Seen(Vec<VectorItem>),
     /// The state of the writer after the records that precede this part.
     Progress(Progress),
     /// A batch is missing here. Later records are valid, but later `seen` and progress lines no
@@ -114,7 +114,7 @@ pub(super) fn read_messages(
             Ok(Message::Record(entry)) => visit(Part::Record(entry))?,
             Ok(Message::Seen(seen)) if seen.is_empty() => is_next_line_marked = true,
             Ok(Message::Seen(seen)) => {
-                let items = seen.into_iter().map(|item| SeenRevision::new(item, is_marked));
+                let items = seen.into_iter().map(|item| VectorItem::new(item, is_marked));
                 visit(Part::Seen(items.collect()))?;
             }
             Ok(Message::End) => return Ok(Ending::EmptyLine),

@@ -3,7 +3,7 @@
 //! had. That is the same evidence of deletions that peers give each other.
 
 use super::contents::Part;
-use crate::core::store::{ExpiryMarks, Had, NodeRevision, Proof, SeenRevision};
+use crate::core::store::{ExpiryMarks, Had, NodeRevision, Proof, VectorItem};
 
 /// The history of the store that has written some files, up to their end or their first gap.
 #[derive(Default)]
@@ -28,7 +28,7 @@ impl History {
             }
             Part::Gap => self.has_gap = true,
             Part::Seen(_) | Part::Progress(_) if self.has_gap => {}
-            Part::Seen(seen) => self.proof.seen_revisions.restore(seen),
+            Part::Seen(seen) => self.proof.version_vector.restore(seen),
             Part::Progress(progress) => {
                 self.writers = progress.writers();
                 self.clock_ms = progress.clock_ms;
@@ -46,8 +46,8 @@ impl History {
 
     /// The writer's version vector: for each process, the revision up to which the writer has had
     /// all of its entries.
-    pub fn seen(&self) -> Vec<SeenRevision> {
-        self.proof.seen_revisions.all().collect()
+    pub fn seen(&self) -> Vec<VectorItem> {
+        self.proof.version_vector.all().collect()
     }
 
     pub fn marks(&self) -> &ExpiryMarks {
@@ -55,7 +55,7 @@ impl History {
     }
 
     /// Which entries of these files a store has had, if it has `seen` these revisions.
-    pub fn had_by(&self, seen: &[SeenRevision]) -> Had {
+    pub fn had_by(&self, seen: &[VectorItem]) -> Had {
         let Proof { checkpoints, receipts, .. } = &self.proof;
         Had::new(seen, checkpoints, receipts, |node| self.revision_of_writer(node))
     }
@@ -73,7 +73,7 @@ impl History {
             return false;
         }
 
-        let seen = &snapshot.proof.seen_revisions;
+        let seen = &snapshot.proof.version_vector;
         let is_continued = snapshot.revision_of_writer(last.node).is_some();
         if is_continued || seen.revision_of(last.node) >= Some(last.revision) {
             return true;

@@ -179,7 +179,7 @@ pub(super) fn lacks_lone_journal(
     };
 
     let mut had = Had::default();
-    with_store(&mut |store| had = history.had_by(&store.seen_including_self()));
+    with_store(&mut |store| had = history.had_by(&store.vector_including_self()));
     newest_lacking.is_some_and(|version| !had.includes(version))
 }
 
@@ -279,7 +279,7 @@ impl Loader {
             Part::Record(record) => self.merge_record(store, record)?,
             // Peers would take the keys of the missing batch for deleted.
             Part::Seen(_) if self.has_gap => {}
-            Part::Seen(seen) => store.proof.seen_revisions.restore(&seen),
+            Part::Seen(seen) => store.proof.version_vector.restore(&seen),
             Part::Progress(progress) => self.follow_progress(store, &progress),
             Part::Gap => {
                 self.has_gap = true;

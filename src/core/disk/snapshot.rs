@@ -7,7 +7,7 @@
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, checkpoint_lines, mark_revision, parse_node};
 use crate::core::store::{
-    Bucket, ExpiryMarks, NodeRevision, SHARD_DEPTH, SeenRevision, ShardCursor, Store, parse_hex,
+    Bucket, ExpiryMarks, NodeRevision, SHARD_DEPTH, ShardCursor, Store, VectorItem, parse_hex,
 };
 use crate::core::wire::{write_record, write_seen};
 use siphasher::sip::SipHasher13;
@@ -67,7 +67,7 @@ impl SnapshotWriter {
     pub fn new(store: &Store, cluster: &str, former_ids: &[NodeRevision]) -> Self {
         let node = store.node();
         let mut out = format!("{FIRST_LINE}\ncluster {cluster}\nnode {node:08x}\n").into_bytes();
-        write_seen(&mut out, &seen_in_snapshot(store));
+        write_seen(&mut out, &vector_in_snapshot(store));
 
         Self { former_ids: former_ids.to_vec(), out, ..Self::default() }
     }
@@ -167,8 +167,8 @@ impl SnapshotWriter {
 
 /// The version vector as a snapshot holds it. The snapshot has no line for expiry marks, so the
 /// first save in the journal repeats the items that are marked.
-pub(super) fn seen_in_snapshot(store: &Store) -> Vec<SeenRevision> {
-    store.seen_including_self().into_iter().map(SeenRevision::unmarked).collect()
+pub(super) fn vector_in_snapshot(store: &Store) -> Vec<VectorItem> {
+    store.vector_including_self().into_iter().map(VectorItem::unmarked).collect()
 }
 
 /// Whether a file that begins with these bytes is meant as a snapshot, in whichever format.

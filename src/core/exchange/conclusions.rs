@@ -11,7 +11,7 @@ use super::params::{ExchangeParams, PushSupport};
 use super::room::Room;
 use super::summary::{Completeness, PushAgreement, Summary};
 use super::turn::{Gaps, Omission};
-use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, SeenRevision, Store};
+use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, Store, VectorItem};
 use crate::core::wire::{Closing, Dialect, MapStatus};
 
 /// The clocks at the hello.
@@ -79,7 +79,7 @@ impl Conclusions<'_> {
             self.summary.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
             self.conclude_whether_caught_up(store);
             self.conclude_whether_outgrown(store);
-            self.record_seen_revisions(store, closing);
+            self.merge_version_vector(store, closing);
             self.conclude_whether_confirmed(store, closing);
             self.adopt_tombstone_ageing(store, closing);
         }
@@ -180,18 +180,15 @@ impl Conclusions<'_> {
 
     /// If we now have all the responder's entries, adds its revision and its version vector to our
     /// own version vector.
-    fn record_seen_revisions(&mut self, store: &mut Store, closing: &Closing) {
+    fn merge_version_vector(&mut self, store: &mut Store, closing: &Closing) {
         if self.gaps.we_will_lack {
             return;
         }
 
-        store.proof.seen_revisions.inherit(self.evidence.others_seen_by_peer());
+        store.proof.version_vector.inherit(self.evidence.others_seen_by_peer());
         if let Some(revision) = closing.revision_at_hello {
             let is_marked = self.summary.marks_told.is_some();
-            store.record_seen(
-                SeenRevision { node: closing.node, revision, is_marked },
-                self.wall_ms,
-            );
+            store.record_seen(VectorItem { node: closing.node, revision, is_marked }, self.wall_ms);
 
             // In an exchange of several round trips, pushes may reach the responder after the hello,
             // so that this revision is out of date by now.

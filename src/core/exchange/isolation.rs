@@ -8,7 +8,9 @@
 
 use super::params::{ExchangeParams, Role};
 use super::turn::Turn;
-use crate::core::store::{Entry, ExpiryMarks, Had, MAX_RECEIPTS, MAX_SEEN, SeenRevision, Store};
+use crate::core::store::{
+    Entry, ExpiryMarks, Had, MAX_RECEIPTS, MAX_VECTOR_ITEMS, Store, VectorItem,
+};
 use crate::core::wire::{Dialect, Message, write_seen};
 
 /// Room for our process, its predecessors and the givers of our receipts, even if some come twice.
@@ -18,9 +20,9 @@ const MAX_ITEMS_ABOUT_US: usize = 4 * MAX_RECEIPTS;
 #[derive(Default)]
 pub(super) struct Evidence {
     /// The items that name this process, a predecessor, or a peer that has given us a receipt.
-    about_us: Vec<SeenRevision>,
+    about_us: Vec<VectorItem>,
     /// The other processes that a trusted peer has seen.
-    about_others: Vec<SeenRevision>,
+    about_others: Vec<VectorItem>,
     /// `None` unless the peer has said `?marks` in this exchange, which older releases never do.
     peer_marks: Option<ExpiryMarks>,
 }
@@ -32,9 +34,9 @@ pub(super) fn say_if_isolated(params: &ExchangeParams, store: &Store, turn: &mut
 
     // A former process of this pod or a witness can complete the proof.
     if let Some(former) = params.former_ids.first() {
-        Dialect::write_request_for_all_seen(turn.buffer(), former.node);
+        Dialect::write_request_for_whole_vector(turn.buffer(), former.node);
     } else if !store.proof.receipts.all().is_empty() {
-        Dialect::write_request_for_all_seen(turn.buffer(), store.node());
+        Dialect::write_request_for_whole_vector(turn.buffer(), store.node());
     }
     turn.say(Message::Isolated(store.node()));
 }
@@ -42,7 +44,7 @@ pub(super) fn say_if_isolated(params: &ExchangeParams, store: &Store, turn: &mut
 /// Tells an isolated peer how far we have seen `node`. A responder adds all other processes
 /// unasked, since the peer adopts their revisions from a node that it has called.
 pub(super) fn answer_isolated(role: Role, store: &Store, turn: &mut Turn, node: u32) {
-    let mut seen = store.seen_for_peer();
+    let mut seen = store.vector_for_peer();
     if role == Role::Initiator {
         seen.retain(|item| item.node == node);
     }
@@ -50,14 +52,14 @@ pub(super) fn answer_isolated(role: Role, store: &Store, turn: &mut Turn, node: 
 }
 
 /// Adds what [`answer_isolated`] has left out.
-pub(super) fn answer_request_for_all_seen(role: Role, store: &Store, turn: &mut Turn) {
+pub(super) fn answer_request_for_whole_vector(role: Role, store: &Store, turn: &mut Turn) {
     if role == Role::Initiator {
-        write_seen(turn.buffer(), &store.seen_for_peer());
+        write_seen(turn.buffer(), &store.vector_for_peer());
     }
 }
 
 impl Evidence {
-    pub fn hear_seen(&mut self, params: &ExchangeParams, store: &Store, seen: &[SeenRevision]) {
+    pub fn hear_seen(&mut self, params: &ExchangeParams, store: &Store, seen: &[VectorItem]) {
         for &item in seen {
             let is_this_process = item.node == store.node();
             let is_about_us = if is_this_process {
@@ -71,7 +73,10 @@ impl Evidence {
             if is_about_us && self.about_us.len() < MAX_ITEMS_ABOUT_US {
                 self.about_us.push(item);
             }
-            if !is_this_process && params.trusts_peer() && self.about_others.len() < MAX_SEEN {
+            if !is_this_process
+                && params.trusts_peer()
+                && self.about_others.len() < MAX_VECTOR_ITEMS
+            {
                 self.about_others.push(item);
             }
         }
@@ -82,7 +87,7 @@ impl Evidence {
     }
 
     /// The other processes that a trusted peer has seen.
-    pub fn others_seen_by_peer(&self) -> &[SeenRevision] {
+    pub fn others_seen_by_peer(&self) -> &[VectorItem] {
         &self.about_others
     }
 
@@ -137,7 +142,7 @@ mod tests {
                 "it may never have had it"
             );
 
-            evidence.about_us.push(SeenRevision { node: 1, revision, is_marked: false });
+            evidence.about_us.push(VectorItem { node: 1, revision, is_marked: false });
             assert_eq!(evidence.was_deleted_at_peer(&params, &store, entry), is_isolated);
         }
     }

@@ -10,10 +10,10 @@ use super::unsaved::Urgency;
 use super::version::Version;
 
 /// The most processes remembered.
-pub const MAX_SEEN: usize = 1024;
+pub const MAX_VECTOR_ITEMS: usize = 1024;
 
 /// The index of the process that is evicted from a full list when another process needs the room.
-const EVICTION_INDEX: usize = MAX_SEEN / 2;
+const EVICTION_INDEX: usize = MAX_VECTOR_ITEMS / 2;
 
 /// The most checkpoints kept. Older ones lie further apart. Even among a million revisions, the gap
 /// before a checkpoint is at most half of the checkpoint's *age*: the number of revisions since.
@@ -33,7 +33,7 @@ pub const UNREACHABLE_REVISION: u64 = 1 << 62;
 #[derive(Default)]
 pub struct Proof {
     /// The version vector: up to which revision we have received all entries of each other process.
-    pub seen_revisions: SeenRevisions,
+    pub version_vector: VersionVector,
     /// Since when we have had our entries.
     pub(crate) checkpoints: Checkpoints,
     /// Which peers have had our entries.
@@ -51,7 +51,7 @@ pub struct NodeRevision {
 
 /// An item of a version vector: a store has had everything of a process up to this revision.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct SeenRevision {
+pub struct VectorItem {
     pub node: u32,
     pub revision: u64,
     /// Whether the expiry marks of that process, and of all who passed the item on, came with it.
@@ -59,7 +59,7 @@ pub struct SeenRevision {
     pub is_marked: bool,
 }
 
-impl SeenRevision {
+impl VectorItem {
     pub fn new(process: NodeRevision, is_marked: bool) -> Self {
         Self { node: process.node, revision: process.revision, is_marked }
     }
@@ -107,12 +107,12 @@ impl Proof {
     }
 
     /// The version vector, with our `own` revision first.
-    pub(super) fn seen_including(&self, own: NodeRevision) -> Vec<SeenRevision> {
-        let own = SeenRevision::new(own, true);
-        let others = self.seen_revisions.all().filter(|other| other.node != own.node);
+    pub(super) fn vector_including(&self, own: NodeRevision) -> Vec<VectorItem> {
+        let own = VectorItem::new(own, true);
+        let others = self.version_vector.all().filter(|other| other.node != own.node);
 
         let mut seen: Vec<_> = std::iter::once(own).chain(others).collect();
-        if seen.len() > MAX_SEEN {
+        if seen.len() > MAX_VECTOR_ITEMS {
             seen.remove(EVICTION_INDEX);
         }
         seen
@@ -121,8 +121,8 @@ impl Proof {
     /// The version vector for a peer. It gives our own revision only up to the last receipt that we
     /// remember giving. If the peer holds a receipt with a later revision, we gave that receipt
     /// before this process was reverted, and it must not count as a proof.
-    pub(super) fn seen_for_peer(&self, own_node: u32) -> Vec<SeenRevision> {
-        self.seen_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
+    pub(super) fn vector_for_peer(&self, own_node: u32) -> Vec<VectorItem> {
+        self.vector_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
     }
 
     /// Takes in the expiry marks of one save in a file. A save without marks is that of an older
@@ -133,19 +133,19 @@ impl Proof {
             return;
         }
 
-        self.seen_revisions.seen.iter_mut().for_each(|seen| seen.item.is_marked = false);
+        self.version_vector.seen.iter_mut().for_each(|seen| seen.item.is_marked = false);
         self.receipts.receipts.iter_mut().for_each(|receipt| receipt.is_marked = false);
     }
 
     /// How soon the changes to the version vector and the receipts should be on disk.
     pub(super) fn urgency(&self) -> Urgency {
         let of_seen =
-            if self.seen_revisions.is_unsaved { Urgency::Eventually } else { Urgency::Never };
+            if self.version_vector.is_unsaved { Urgency::Eventually } else { Urgency::Never };
         of_seen.max(self.receipts.urgency)
     }
 
     pub(super) fn mark_saved(&mut self) {
-        self.seen_revisions.is_unsaved = false;
+        self.version_vector.is_unsaved = false;
         self.receipts.urgency = Urgency::Never;
     }
 }
@@ -158,21 +158,21 @@ impl Proof {
 /// front. Those known for long are at the back, so that no number of short-lived pods displaces
 /// them. Peers and files get the list in this order.
 #[derive(Default)]
-pub struct SeenRevisions {
-    seen: Vec<Seen>,
+pub struct VersionVector {
+    seen: Vec<VectorSlot>,
     /// Whether the list has changed since it was last written to disk.
     is_unsaved: bool,
 }
 
-struct Seen {
-    item: SeenRevision,
+struct VectorSlot {
+    item: VectorItem,
     /// When the process first responded to us, if it ever did.
     met_at_uptime_ms: Option<u64>,
 }
 
-impl SeenRevisions {
+impl VersionVector {
     /// Records that we have everything that a process had at a revision.
-    pub fn record(&mut self, item: SeenRevision) {
+    pub fn record(&mut self, item: VectorItem) {
         match self.index_of(item.node) {
             Some(index) => {
                 self.is_unsaved |= self.seen[index].item != item;
@@ -184,10 +184,10 @@ impl SeenRevisions {
                 }
             }
             None => {
-                if self.seen.len() == MAX_SEEN {
+                if self.seen.len() == MAX_VECTOR_ITEMS {
                     self.seen.remove(EVICTION_INDEX);
                 }
-                self.seen.insert(0, Seen { item, met_at_uptime_ms: None });
+                self.seen.insert(0, VectorSlot { item, met_at_uptime_ms: None });
                 self.is_unsaved = true;
             }
         }
@@ -205,8 +205,8 @@ impl SeenRevisions {
     }
 
     /// Adopts the list of a peer whose entries we now hold in full. Evicts none of our own.
-    pub fn inherit(&mut self, inherited: &[SeenRevision]) {
-        let strength = |item: SeenRevision| (item.revision, item.is_marked);
+    pub fn inherit(&mut self, inherited: &[VectorItem]) {
+        let strength = |item: VectorItem| (item.revision, item.is_marked);
         let eviction_index = self.seen.len().max(EVICTION_INDEX);
 
         for &item in inherited {
@@ -215,12 +215,12 @@ impl SeenRevisions {
                     self.seen[index].item = item;
                     self.is_unsaved = true;
                 }
-                None if eviction_index < MAX_SEEN => {
+                None if eviction_index < MAX_VECTOR_ITEMS => {
                     // The peer's longest-known processes come last, and must not be the ones to go.
-                    if self.seen.len() == MAX_SEEN {
+                    if self.seen.len() == MAX_VECTOR_ITEMS {
                         self.seen.remove(eviction_index);
                     }
-                    self.seen.push(Seen { item, met_at_uptime_ms: None });
+                    self.seen.push(VectorSlot { item, met_at_uptime_ms: None });
                     self.is_unsaved = true;
                 }
                 _ => {}
@@ -229,7 +229,7 @@ impl SeenRevisions {
     }
 
     /// Adopts revisions from disk.
-    pub fn restore(&mut self, saved: &[SeenRevision]) {
+    pub fn restore(&mut self, saved: &[VectorItem]) {
         self.inherit(saved);
 
         // `inherit` skips the processes that do not fit. A snapshot's list always fits, so any
@@ -241,7 +241,7 @@ impl SeenRevisions {
         }
     }
 
-    pub fn all(&self) -> impl Iterator<Item = SeenRevision> {
+    pub fn all(&self) -> impl Iterator<Item = VectorItem> {
         self.seen.iter().map(|seen| seen.item)
     }
 
@@ -459,10 +459,10 @@ mod tests {
     use crate::core::store::Had;
     use proptest::prelude::*;
 
-    const FLOOD_SIZE: u32 = 2 * MAX_SEEN as u32;
+    const FLOOD_SIZE: u32 = 2 * MAX_VECTOR_ITEMS as u32;
 
-    fn at(node: u32, revision: u64) -> SeenRevision {
-        SeenRevision { node, revision, is_marked: true }
+    fn at(node: u32, revision: u64) -> VectorItem {
+        VectorItem { node, revision, is_marked: true }
     }
 
     impl Checkpoints {
@@ -474,7 +474,7 @@ mod tests {
     }
 
     /// Records more processes than the list can hold.
-    fn flood(seen: &mut SeenRevisions, first_node: u32) {
+    fn flood(seen: &mut VersionVector, first_node: u32) {
         for node in first_node..first_node + FLOOD_SIZE {
             seen.record(at(node, 1));
         }
@@ -482,7 +482,7 @@ mod tests {
 
     #[test]
     fn the_latest_exchange_with_a_process_counts() {
-        let mut seen = SeenRevisions::default();
+        let mut seen = VersionVector::default();
         seen.record(at(1, 5));
         seen.record(at(2, 7));
         seen.record(at(1, 6));
@@ -494,7 +494,7 @@ mod tests {
 
     #[test]
     fn an_inherited_list_lowers_no_revision_and_evicts_no_process() {
-        let mut seen = SeenRevisions::default();
+        let mut seen = VersionVector::default();
         seen.record(at(1, 5));
         seen.inherit(&[at(1, 4), at(2, 9)]);
         seen.inherit(&[at(1, 8)]);
@@ -503,7 +503,7 @@ mod tests {
 
         flood(&mut seen, 10_000);
         seen.inherit(&[at(3, 1)]);
-        assert_eq!(seen.all().count(), MAX_SEEN);
+        assert_eq!(seen.all().count(), MAX_VECTOR_ITEMS);
         assert_eq!(seen.revision_of(3), None);
     }
 
@@ -513,7 +513,7 @@ mod tests {
         const SHORT_LIVED: u32 = 1;
         const LONG_KNOWN: u32 = 2;
 
-        let mut seen = SeenRevisions::default();
+        let mut seen = VersionVector::default();
         flood(&mut seen, 10_000);
         for (node, known_for_ms) in [(SHORT_LIVED, LONG_MS - 1), (LONG_KNOWN, LONG_MS)] {
             seen.record(at(node, 1));
@@ -522,7 +522,7 @@ mod tests {
         }
 
         // The protection also holds on a node that has met another new pod, and then inherited the list.
-        let mut inherited = SeenRevisions::default();
+        let mut inherited = VersionVector::default();
         inherited.record(at(3, 1));
         inherited.inherit(&Vec::from_iter(seen.all()));
         inherited.record(at(LONG_KNOWN, 2));

@@ -7,7 +7,7 @@
 
 use super::entry::Entry;
 use super::expiry_marks::ExpiryMarks;
-use super::proof::{Checkpoints, Receipts, SeenRevision};
+use super::proof::{Checkpoints, Receipts, VectorItem};
 use super::version::Version;
 
 /// Which of the holder's entries the reporter has provably had. The default is none.
@@ -30,7 +30,7 @@ impl Had {
     /// Compares what the reporter has `seen` with the holder's checkpoints and receipts.
     /// `last_revision_of` knows the processes whose store the holder continues.
     pub fn new(
-        seen: &[SeenRevision],
+        seen: &[VectorItem],
         checkpoints: &Checkpoints,
         receipts: &Receipts,
         last_revision_of: impl Fn(u32) -> Option<u64>,

@@ -21,7 +21,7 @@
 use super::extension::Extension;
 use super::message::{Hello, Message};
 use super::write::{write_record, write_without_attributes};
-use crate::core::store::{END_OF_TIME_MS, Entry, EntryState, SeenRevision};
+use crate::core::store::{END_OF_TIME_MS, Entry, EntryState, VectorItem};
 
 /// The tombstone TTL of a peer that sends no `keeps` line.
 pub const USUAL_TOMBSTONE_TTL_MS: u64 = 24 * 3_600_000;
@@ -76,11 +76,11 @@ pub enum Heard {
     /// A record with all its attributes.
     Record(Entry),
     /// A line of the peer's version vector.
-    Seen(Vec<SeenRevision>),
+    Seen(Vec<VectorItem>),
     /// The initiator keeps expiry marks.
     SignOfMarks,
     /// An isolated peer asks how far we have seen all processes.
-    RequestForAllSeen,
+    RequestForWholeVector,
     /// The responder has ended the exchange.
     Done(Closing),
     /// A message that means what it says.
@@ -215,7 +215,7 @@ impl Dialect {
                 self.ephemeral_mark = Some(EphemeralMark::Plain);
             }
             Message::Seen(seen) => {
-                let items = seen.into_iter().map(|item| SeenRevision::new(item, mark.is_some()));
+                let items = seen.into_iter().map(|item| VectorItem::new(item, mark.is_some()));
                 return Heard::Seen(items.collect());
             }
             Message::Keeps(SIGN_OF_MARKS) if mark.is_none() => return Heard::SignOfMarks,
@@ -274,7 +274,7 @@ impl Dialect {
 
         match self.cuts_heard {
             1 => Heard::Plain(Message::Isolated(node)),
-            2 => Heard::RequestForAllSeen,
+            2 => Heard::RequestForWholeVector,
             _ => Heard::Nothing,
         }
     }
@@ -330,7 +330,7 @@ impl Dialect {
 
     /// Appends the request for how far the peer has seen all processes. It goes before the sender's
     /// own `cut` line. Release 0.1.0 answers only for `most_needed`.
-    pub fn write_request_for_all_seen(out: &mut Vec<u8>, most_needed: u32) {
+    pub fn write_request_for_whole_vector(out: &mut Vec<u8>, most_needed: u32) {
         Message::Isolated(most_needed).write(out);
     }
 

@@ -50,7 +50,7 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         assert_eq!(summary.is_confirmed_by_peer, is_trusted);
         assert_eq!(summary.clock_offset_ms.is_some(), is_trusted);
 
-        let remembers = ours.proof.seen_revisions.revision_of(2).is_some();
+        let remembers = ours.proof.version_vector.revision_of(2).is_some();
         assert_eq!(remembers, is_trusted);
     }
 }
@@ -63,7 +63,7 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         let mut ours = store_with(1, &records);
         let mut theirs = store_with(2, &records[1..]);
         let revision = ours.set_checkpoint();
-        theirs.proof.seen_revisions.record(seen(1, revision));
+        theirs.proof.version_vector.record(seen(1, revision));
         let isolated = ExchangeParams { trust, ..isolated_member() };
 
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);

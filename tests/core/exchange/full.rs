@@ -125,7 +125,7 @@ fn full_nodes_that_have_become_equal_are_full_no_longer() {
 fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_else() {
     for they_open in [false, true] {
         let (mut isolated, mut full) = stores();
-        full.proof.seen_revisions.record(seen(1, isolated.set_checkpoint()));
+        full.proof.version_vector.record(seen(1, isolated.set_checkpoint()));
         let deleted = contents(&isolated);
         for key in ["kept", "kept too"] {
             let _ = isolated.merge(value(key, Version::new(WALL_MS, 0, 9), &[7; 2000]), WALL_MS);

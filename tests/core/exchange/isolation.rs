@@ -59,7 +59,7 @@ impl Scene<'_> {
         learn(&mut we, self.ours);
         let revision = we.set_checkpoint();
         if self.peer_has_seen_ours {
-            they.proof.seen_revisions.record(seen(1, revision));
+            they.proof.version_vector.record(seen(1, revision));
         }
 
         learn(&mut we, self.ours_since);
@@ -117,7 +117,7 @@ fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
         }
         let revision = we.set_checkpoint();
         if exchange == 500 {
-            they.proof.seen_revisions.record(seen(1, revision));
+            they.proof.version_vector.record(seen(1, revision));
         }
     }
 
@@ -253,8 +253,8 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
 #[test]
 fn a_newcomer_inherits_what_its_peer_has_seen() {
     let mut peer = store_with(2, &values("key", 100));
-    peer.proof.seen_revisions.record(seen(1, 77));
-    let seen = |store: &Store| [1, 2, 3].map(|node| store.proof.seen_revisions.revision_of(node));
+    peer.proof.version_vector.record(seen(1, 77));
+    let seen = |store: &Store| [1, 2, 3].map(|node| store.proof.version_vector.revision_of(node));
 
     let mut newcomer = store(3);
     exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
@@ -275,13 +275,13 @@ fn nothing_counts_as_seen_after_an_exchange_that_left_something_out() {
     let half = vec![7; FULL_TURN_BYTES / 2];
     let record = |index| value(&format!("{index}"), Version::new(ISOLATED_MS, 0, 9), &half);
     let mut peer = store_with(2, &[1, 2, 3, 4].map(record));
-    peer.proof.seen_revisions.record(seen(1, 77));
+    peer.proof.version_vector.record(seen(1, 77));
     let mut newcomer = store(3);
 
     let outcome = exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
 
     assert!(!outcome.initiator.is_complete());
-    assert!(newcomer.proof.seen_revisions.is_empty());
+    assert!(newcomer.proof.version_vector.is_empty());
 }
 
 #[test]
@@ -291,7 +291,7 @@ fn an_isolated_node_drops_what_a_newcomer_lacks_only_if_its_predecessor_had_it()
     let _ = we.merge(since("kept"), WALL_MS);
     let mut gone = store(2);
     let mut newcomer = store(3);
-    gone.proof.seen_revisions.record(seen(1, revision));
+    gone.proof.version_vector.record(seen(1, revision));
 
     exchange_as((&mut newcomer, isolated_member()), (&mut gone, member()), WALL_MS);
     let outcome = exchange_as((&mut we, isolated_member()), (&mut newcomer, member()), WALL_MS);
@@ -401,7 +401,7 @@ proptest! {
     ) {
         let mut we = store_that_learned(1, &[both.clone(), ours].concat());
         let mut they = store_that_learned(2, &[both, theirs].concat());
-        they.proof.seen_revisions.record(seen(1, we.set_checkpoint()));
+        they.proof.version_vector.record(seen(1, we.set_checkpoint()));
         let seen = contents(&we);
         for Learned { record, .. } in ours_since {
             let _ = we.merge(record, WALL_MS - 3_600_000);
@@ -438,7 +438,7 @@ proptest! {
         } else {
             (&mut responder, &mut initiator)
         };
-        other.proof.seen_revisions.record(seen(isolated.node(), isolated.set_checkpoint()));
+        other.proof.version_vector.record(seen(isolated.node(), isolated.set_checkpoint()));
         let before = contents(isolated);
 
         let mut seen = vec![contents(&initiator), contents(&responder)];

@@ -3,7 +3,7 @@
 //! In these tests the holder is away with a login, and the reporter lacks the login afterwards.
 
 use crate::support::{WALL_MS, exchange, exchange_as, isolated_member, member, seen};
-use gossip_sidecar::{ExchangeParams, Limits, Merged, SeenRevision, Store};
+use gossip_sidecar::{ExchangeParams, Limits, Merged, Store, VectorItem};
 
 const DAY_MS: u64 = 86_400_000;
 const LOGIN_TTL_MS: u64 = 30 * DAY_MS;
@@ -67,7 +67,7 @@ fn an_isolated_responder_keeps_only_a_deleted_login_from_its_caller() {
     {
         let (mut holder, mut reporter) = holder_and_reporter();
         lose_login(&mut reporter);
-        holder.proof.seen_revisions.record(seen(2, 0));
+        holder.proof.version_vector.record(seen(2, 0));
 
         let caller = ExchangeParams { protocol_version: 1, ..member() };
         exchange_as((&mut reporter, caller), (&mut holder, isolated_member()), WALL_MS);
@@ -150,8 +150,8 @@ fn an_older_release_proves_nothing_about_a_login_and_spoils_no_later_evidence() 
         let _ = holder.put("lasting", Vec::new(), None, WALL_MS);
         let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
         exchange_as((&mut reporter, older()), (&mut holder, older()), WALL_MS);
-        let evidence = Vec::from_iter(reporter.proof.seen_revisions.all());
-        assert_eq!(evidence, [SeenRevision { node: 1, revision: 2, is_marked: false }]);
+        let evidence = Vec::from_iter(reporter.proof.version_vector.all());
+        assert_eq!(evidence, [VectorItem { node: 1, revision: 2, is_marked: false }]);
 
         if meets_holder_again {
             exchange(&mut reporter, &mut holder, WALL_MS);
@@ -193,7 +193,7 @@ fn a_responder_tells_its_marks_again_only_once_they_have_risen() {
         marks_told = outcome.responder.marks_told;
 
         assert_eq!(outcome.transcript().contains("?marks"), is_told);
-        assert!(initiator.proof.seen_revisions.all().all(|item| item.is_marked));
+        assert!(initiator.proof.version_vector.all().all(|item| item.is_marked));
         assert_eq!(initiator.proof.marks.all(), [mark_ms]);
     }
 }

@@ -11,7 +11,8 @@ use crate::support::{
 };
 use gossip_sidecar::group::LoneLookUps;
 use gossip_sidecar::{
-    ExchangeParams, Limits, MAX_SEEN, Members, NodeRevision, SaveInterval, Store, Summary, Version,
+    ExchangeParams, Limits, MAX_VECTOR_ITEMS, Members, NodeRevision, SaveInterval, Store, Summary,
+    Version,
 };
 use std::ops::ControlFlow;
 
@@ -30,7 +31,7 @@ fn writer_and_witness() -> (Store, Store) {
     let [mut writer, mut witness] = [1, 2].map(|node| store_with(node, &values("old", 3)));
     let _ = writer.put("key", Vec::new(), None, WALL_MS);
     exchange(&mut writer, &mut witness, WALL_MS);
-    assert_eq!(witness.proof.seen_revisions.revision_of(1), None);
+    assert_eq!(witness.proof.version_vector.revision_of(1), None);
     (writer, witness)
 }
 
@@ -78,7 +79,7 @@ fn a_peer_that_has_seen_more_of_us_than_there_is_proves_nothing() {
     for (seen_revision, dropped) in [(3, 3), (4, 0)] {
         let mut node = store_with(1, &values("old", 3));
         let mut peer = store(2);
-        peer.proof.seen_revisions.record(seen(1, seen_revision));
+        peer.proof.version_vector.record(seen(1, seen_revision));
 
         assert_eq!(rejoin_with(&mut node, &mut peer), dropped, "seen at {seen_revision}");
     }
@@ -257,13 +258,13 @@ fn maps_that_differ_only_in_kept_deletions_still_yield_receipts() {
 #[test]
 fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
     let mut node = store(1);
-    for other in 2..2 + MAX_SEEN as u32 {
-        node.proof.seen_revisions.record(seen(other, 7));
+    for other in 2..2 + MAX_VECTOR_ITEMS as u32 {
+        node.proof.version_vector.record(seen(other, 7));
     }
     let mut newcomer = store(9_999);
 
     exchange_as((&mut newcomer, isolated_member()), (&mut node, member()), WALL_MS);
-    assert_eq!(newcomer.proof.seen_revisions.revision_of(2), Some(7));
+    assert_eq!(newcomer.proof.version_vector.revision_of(2), Some(7));
 }
 
 #[test]

@@ -231,12 +231,12 @@ fn what_follows_damage_proves_nothing() {
         exchange(&mut pod.process.store, &mut writer, WALL_MS);
     }
     pod.save();
-    assert!(Pod::start(&pod.disk, 2).process.store.proof.seen_revisions.revision_of(7).is_some());
+    assert!(Pod::start(&pod.disk, 2).process.store.proof.version_vector.revision_of(7).is_some());
 
     // To have seen the writer would tell it that its key was deleted here.
     let next = Pod::start(&flip_in(&pod.disk, JOURNAL, "theirs"), 2);
     assert_eq!(Vec::from_iter(next.values().keys()), ["later"]);
-    assert_eq!(next.process.store.proof.seen_revisions.revision_of(7), None);
+    assert_eq!(next.process.store.proof.version_vector.revision_of(7), None);
 }
 
 #[test]

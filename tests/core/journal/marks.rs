@@ -17,13 +17,13 @@ fn add_evidence(pod: &mut Pod, peer: u32) {
     let store = pod.store();
     let revision = store.set_checkpoint();
     store.proof.record_receipt(peer, 70, revision);
-    store.proof.seen_revisions.record(seen(peer, 70));
+    store.proof.version_vector.record(seen(peer, 70));
     store.proof.marks.raise(peer.into());
 }
 
 /// Whether the store's seen revision of this peer is marked, and whether its receipt is.
 fn is_marked(store: &Store, peer: u32) -> [bool; 2] {
-    let seen = store.proof.seen_revisions.all().find(|item| item.node == peer);
+    let seen = store.proof.version_vector.all().find(|item| item.node == peer);
     let receipt = store.proof.receipts.all().iter().find(|receipt| receipt.node == peer);
     [seen.unwrap().is_marked, receipt.unwrap().is_marked]
 }

@@ -202,7 +202,7 @@ fn the_journal_vouches_for_no_entry_that_it_lacks() {
                     for _ in 0..2 {
                         exchange(store, &mut writer, wall_ms);
                     }
-                    assert!(store.proof.seen_revisions.revision_of(7).is_some());
+                    assert!(store.proof.version_vector.revision_of(7).is_some());
                 }
             }));
 
@@ -212,7 +212,7 @@ fn the_journal_vouches_for_no_entry_that_it_lacks() {
             pod.disk.reboot(&mut Rng::with_seed(steps));
             let next = Pod::start(&pod.disk, 2);
             // To have seen a revision of the writer is to vouch for having its entry.
-            let vouches = next.process.store.proof.seen_revisions.revision_of(7).is_some();
+            let vouches = next.process.store.proof.version_vector.revision_of(7).is_some();
             let context = format!("arrives at step {arrives_at}, cut after {steps}");
             if vouches {
                 assert!(next.values().contains_key("late"), "{context}");

@@ -94,7 +94,7 @@ fn only_the_second_cut_asks_for_all_that_we_have_seen() {
     let meaning_of_last = |count| hear(1, &"cut 00000007\n".repeat(count)).0;
 
     assert!(matches!(meaning_of_last(1), Heard::Plain(Message::Isolated(7))));
-    assert!(matches!(meaning_of_last(2), Heard::RequestForAllSeen));
+    assert!(matches!(meaning_of_last(2), Heard::RequestForWholeVector));
     // The answer is long, so no number of lines may bring another.
     assert!((3..300).all(|count| matches!(meaning_of_last(count), Heard::Nothing)));
 }

@@ -285,7 +285,7 @@ fn reverted_while_another_is_away(seed: u64) -> Tally {
     group.run_for(SETTLING_US);
 
     let victim = &group.simulator.nodes[VICTIM].store;
-    let seen = group.simulator.nodes[AWAY].store.proof.seen_revisions.revision_of(victim.node());
+    let seen = group.simulator.nodes[AWAY].store.proof.version_vector.revision_of(victim.node());
     assert!(seen > Some(victim.revision()), "the victim was last seen at {seen:?}");
 
     group.simulator.partition_all();

@@ -98,7 +98,7 @@ fn no_node_rests_before_it_has_seen_the_last_revision_of_every_peer() {
         for store in stores() {
             for peer in stores().filter(|peer| peer.node() != store.node()) {
                 assert_eq!(
-                    store.proof.seen_revisions.revision_of(peer.node()),
+                    store.proof.version_vector.revision_of(peer.node()),
                     Some(peer.revision()),
                     "seed {seed}"
                 );

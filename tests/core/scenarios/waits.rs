@@ -124,7 +124,7 @@ fn a_write_that_lacks_one_holder_is_confirmed_once_a_newcomer_is_met() {
         let newcomer = simulator.join();
         let id = simulator.nodes[newcomer].store.node();
         let is_unmet = |cluster: &Simulator| {
-            cluster.nodes[0].store.proof.seen_revisions.revision_of(id).is_none()
+            cluster.nodes[0].store.proof.version_vector.revision_of(id).is_none()
         };
         simulator.run_while(simulator.now_us() + 10 * SECOND_US, is_unmet);
 

@@ -14,8 +14,8 @@ journal "a torn batch is believed" disk/journal.rs 'keys.iter().any(|&key| batch
 journal "a torn tail comes back" disk/file_pair.rs 'file.sync()?;' ''
 journal "it waits for a large snapshot" disk/saver/writer.rs 'if is_journal_due {' 'if is_journal_due && false {'
 journal "the new snapshot lacks its last batches" disk/saver/writer.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
-journal "seen revisions are taken after the records" disk/saver/own_files.rs 'save.add_seen(self);' \
-    'host.with_store(&mut |store, _| save.seen = store.seen_including_self()); save.add_seen(self);'
+journal "version vector are taken after the records" disk/saver/own_files.rs 'save.add_seen(self);' \
+    'host.with_store(&mut |store, _| save.seen = store.vector_including_self()); save.add_seen(self);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
 journal "expired values are replayed" disk/restore.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
 journal "another's snapshot goes unnoticed" disk/saver/own_files.rs 'if !self.pair.is_unchanged(volume) {' 'if false {'
@@ -56,7 +56,7 @@ journal "the newer files are left out for lack of room" disk/restore.rs 'min_by_
 journal "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {'
 journal "a later file decides what was deleted" disk/restore.rs 'if self.reading == Reading::LaterFiles {' 'if false {'
 mutation "a snapshot forgets what its node has seen" src/core/disk/restore.rs \
-    'store.proof.seen_revisions.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
+    'store.proof.version_vector.restore(&seen)' 'drop(seen)' --test core_tests power_cuts::
 mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs \
     '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
 absence "receipts are not saved" disk/saver/own_files.rs '|receipt| !own.receipts.contains(receipt)' '|_| false'

@@ -61,5 +61,5 @@ room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_qu
 room_test "full maps are compared in one go" exchange/comparison.rs 'self.walk == Walk::Whole &&' 'false &&' exchange::full
 room "purged tombstones stay in the files" store/unsaved.rs 'self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
 mutation "an inherited version vector is sorted" src/core/exchange/isolation.rs \
-    'let mut seen = store.seen_for_peer();' 'let mut seen = store.seen_for_peer(); seen.chunks_mut(32).for_each(|line| line.sort_by_key(|item| item.node));' \
+    'let mut seen = store.vector_for_peer();' 'let mut seen = store.vector_for_peer(); seen.chunks_mut(32).for_each(|line| line.sort_by_key(|item| item.node));' \
     --test core_tests absences::old_group

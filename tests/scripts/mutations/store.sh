@@ -30,7 +30,7 @@ mishap "a TTL counts from the one slow clock that was heard" src/core/store/peer
 mishap "a pod that was replaced goes on voting" src/core/store/peer_clocks.rs \
     'nodes.contains(&clock.node)' 'nodes.contains(&clock.node) || true'
 mishap "a reverted process vouches for receipts that it has forgotten" src/core/store/map.rs \
-    'self.proof.seen_for_peer(self.node())' 'self.seen_including_self()'
+    'self.proof.vector_for_peer(self.node())' 'self.vector_including_self()'
 mishap "the receipts of a reverted process count" src/core/store/proof.rs 'if was_reverted {' 'if was_reverted && false {'
 mishap "the ETag of a list ignores the keys" src/core/store/order.rs 'entry.hash() ^ ' ''
 mutation "expiry: a tombstone's age counts from the write" src/core/store/expiry.rs \

@@ -18,7 +18,7 @@ use crate::core::disk::contents::{Rejection, only_records};
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::history::History;
 use crate::core::disk::volume::Volume;
-use crate::core::store::{Entry, ExpiryMarks, Had, Item, Merged, SeenRevision, Store};
+use crate::core::store::{Entry, ExpiryMarks, Had, Item, Merged, Store, VectorItem};
 use std::io;
 
 /// Files count as in use for this long after this pod has merged a record from them. Their writer
@@ -50,7 +50,7 @@ impl MergedFiles {
         host: &mut dyn SaverHost,
     ) -> Result<Option<Self>, Rejection> {
         // The checksum and the evidence come after the records, so the first pass only compares.
-        let seen = host.ask(|store, _| store.seen_including_self());
+        let seen = host.ask(|store, _| store.vector_including_self());
         let mut lack = Lack::default();
         let compare = &mut |record: &Entry| lack.compare(record, &Evidence::default(), host);
         let read = FilePair::read(volume, name, cluster, &mut only_records(compare))?;
@@ -133,7 +133,7 @@ struct Evidence {
 }
 
 impl Evidence {
-    fn new(history: &History, seen_by_store: &[SeenRevision]) -> Self {
+    fn new(history: &History, seen_by_store: &[VectorItem]) -> Self {
         Self { had: history.had_by(seen_by_store), marks_of_files: history.marks().clone() }
     }
 

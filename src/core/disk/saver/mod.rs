@@ -96,7 +96,7 @@ impl Saver {
             // If other files were merged in, the current files would not hold the whole map.
             saver.own = (pair.name() == CURRENT && pair.can_be_continued()).then(|| {
                 host.ask(|store, _| {
-                    let seen = store.proof.seen_revisions.all().collect();
+                    let seen = store.proof.version_vector.all().collect();
                     OwnFiles::new(pair, seen, store.proof.receipts.all().to_vec())
                 })
             });

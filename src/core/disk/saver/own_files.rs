@@ -13,7 +13,7 @@ use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, evidence_lines, mark_revision, node_lines};
 use crate::core::disk::snapshot::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use crate::core::disk::volume::{Volume, WrittenFile, journal_of};
-use crate::core::store::{Entry, Receipt, SHARDS, SeenRevision, UnsavedCursor};
+use crate::core::store::{Entry, Receipt, SHARDS, UnsavedCursor, VectorItem};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
@@ -22,7 +22,7 @@ use std::io::{self, Write};
 pub(super) struct OwnFiles {
     pair: FilePair,
     /// The `seen` revisions that the files hold already, so that a save need not repeat them.
-    seen: Vec<SeenRevision>,
+    seen: Vec<VectorItem>,
     /// The receipts that the files hold.
     receipts: Vec<Receipt>,
     /// Whether this process has appended to the journal yet.
@@ -41,7 +41,7 @@ struct OpenSave {
     node: u32,
     cursor: UnsavedCursor,
     /// The store's `seen` revisions before the first record.
-    seen: Vec<SeenRevision>,
+    seen: Vec<VectorItem>,
     /// The `node` and `out-of-touch` lines as of that same moment.
     node_lines: String,
     /// The batch that is being filled.
@@ -50,7 +50,7 @@ struct OpenSave {
 
 impl OwnFiles {
     /// Files that hold these `seen` revisions and receipts.
-    pub fn new(pair: FilePair, seen: Vec<SeenRevision>, receipts: Vec<Receipt>) -> Self {
+    pub fn new(pair: FilePair, seen: Vec<VectorItem>, receipts: Vec<Receipt>) -> Self {
         Self { pair, seen, receipts, has_own_batch: false }
     }
 
@@ -210,7 +210,7 @@ impl OpenSave {
     fn begin(host: &mut dyn SaverHost) -> Self {
         host.ask(|store, wall_ms| Self {
             node: store.node(),
-            seen: store.seen_including_self(),
+            seen: store.vector_including_self(),
             node_lines: node_lines(store, wall_ms),
             cursor: store.begin_saving(),
             batch: Vec::new(),
@@ -219,8 +219,8 @@ impl OpenSave {
 
     /// Adds the `seen` revisions that the files do not hold yet.
     fn add_seen(&mut self, own: &OwnFiles) {
-        let is_unsaved = |item: &SeenRevision| !own.seen.contains(item);
-        let unsaved: Vec<SeenRevision> = self.seen.iter().copied().filter(is_unsaved).collect();
+        let is_unsaved = |item: &VectorItem| !own.seen.contains(item);
+        let unsaved: Vec<VectorItem> = self.seen.iter().copied().filter(is_unsaved).collect();
         write_seen(&mut self.batch, &unsaved);
     }
 

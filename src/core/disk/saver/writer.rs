@@ -8,7 +8,7 @@ use super::inventory::{Inventory, Notice, SavePlace};
 use super::own_files::{OpenSnapshot, OwnFiles};
 use super::schedule::Schedule;
 use crate::core::disk::file_pair::{FilePair, Flaw};
-use crate::core::disk::snapshot::{SNAPSHOT_BUFFER_BYTES, SnapshotWriter, seen_in_snapshot};
+use crate::core::disk::snapshot::{SNAPSHOT_BUFFER_BYTES, SnapshotWriter, vector_in_snapshot};
 use crate::core::disk::volume::{
     CURRENT, Volume, WrittenFile, if_found, is_overtaken, journal_of, lacks_room, next_journal_of,
     overtaken, put_new_journal_in_place,
@@ -241,7 +241,7 @@ impl<'a> FileWriter<'a> {
         let former_ids = self.host.former_ids();
         let (mut writer, seen, node) = self.host.ask(|store, _| {
             let writer = SnapshotWriter::new(store, self.cluster, &former_ids);
-            (writer, seen_in_snapshot(store), store.node())
+            (writer, vector_in_snapshot(store), store.node())
         });
 
         let mut file = BufWriter::with_capacity(SNAPSHOT_BUFFER_BYTES, file);

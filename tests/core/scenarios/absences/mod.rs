@@ -15,7 +15,7 @@ use crate::simulator::addresses::address_of;
 use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
 use crate::simulator::{Settings, Simulator};
 use fastrand::Rng;
-use gossip_sidecar::MAX_SEEN;
+use gossip_sidecar::MAX_VECTOR_ITEMS;
 use gossip_sidecar::api::ReplicaCount;
 use guests::Guest;
 use std::collections::{BTreeMap, BTreeSet};
@@ -311,12 +311,12 @@ impl Group<'_> {
             assert!(jobs < 100 + 4 * met, "node {witness} has met only {met} of {jobs} jobs");
             self.simulator.run_for(2 * SECOND_US);
             let id = self.simulator.nodes[job].store.node();
-            let seen = &self.simulator.nodes[witness].store.proof.seen_revisions;
+            let seen = &self.simulator.nodes[witness].store.proof.version_vector;
             if seen.revision_of(id).is_some() {
                 met += 1;
             }
 
-            if met > MAX_SEEN {
+            if met > MAX_VECTOR_ITEMS {
                 self.simulator.shut_down(job, &mut self.disks[job]);
                 return;
             }

@@ -2,7 +2,7 @@
 
 use super::{SECOND_US, TOMBSTONE_TTL_US};
 use crate::simulator::{Settings, Simulator};
-use gossip_sidecar::MAX_SEEN;
+use gossip_sidecar::MAX_VECTOR_ITEMS;
 
 const STAYING: [usize; 2] = [0, 1];
 
@@ -27,8 +27,8 @@ fn deleted_keys_stay_deleted_when_pods_return_to_a_group_that_has_had_thousands(
     simulator.put(0, "kept", b"value");
     simulator.run_for(SECOND_US);
 
-    roll_out(&mut simulator, MAX_SEEN);
-    assert_eq!(simulator.nodes[0].store.proof.seen_revisions.all().count(), MAX_SEEN);
+    roll_out(&mut simulator, MAX_VECTOR_ITEMS);
+    assert_eq!(simulator.nodes[0].store.proof.version_vector.all().count(), MAX_VECTOR_ITEMS);
 
     let absent = simulator.join();
     for absence in 0..8 {
