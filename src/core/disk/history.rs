@@ -3,7 +3,7 @@
 //! had. That is the same evidence of deletions that peers give each other.
 
 use super::contents::Part;
-use crate::core::store::{ExpiryMarks, Had, NodeRevision, Proof, VectorItem};
+use crate::core::store::{ExpiryMarks, NodeRevision, Proof, SeenVersions, VectorItem};
 
 /// The history of the store that has written some files, up to their end or their first gap.
 #[derive(Default)]
@@ -55,9 +55,9 @@ impl History {
     }
 
     /// Which entries of these files a store has had, if it has `seen` these revisions.
-    pub fn had_by(&self, seen: &[VectorItem]) -> Had {
+    pub fn had_by(&self, seen: &[VectorItem]) -> SeenVersions {
         let Proof { checkpoints, receipts, .. } = &self.proof;
-        Had::new(seen, checkpoints, receipts, |node| self.revision_of_writer(node))
+        SeenVersions::new(seen, checkpoints, receipts, |node| self.revision_of_writer(node))
     }
 
     /// Whether the journal with this history is older than `snapshot`, which it was not written

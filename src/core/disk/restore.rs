@@ -10,7 +10,7 @@ use super::file_pair::{FilePair, read_lone_journal};
 use super::history::History;
 use super::progress::Progress;
 use super::volume::{ASIDE, CURRENT, DAMAGE_MARKER, FileId, Volume, journal_of};
-use crate::core::store::{Entry, Had, Merged, NodeRevision, Store, Version};
+use crate::core::store::{Entry, Merged, NodeRevision, SeenVersions, Store, Version};
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
 /// the caller can free that store while the volume hangs, and skip all further steps.
@@ -178,7 +178,7 @@ pub(super) fn lacks_lone_journal(
         return true;
     };
 
-    let mut had = Had::default();
+    let mut had = SeenVersions::default();
     with_store(&mut |store| had = history.had_by(&store.vector_including_self()));
     newest_lacking.is_some_and(|version| !had.includes(version))
 }
@@ -198,7 +198,7 @@ fn drop_deleted_keys(
 
         for (other, history) in files.iter().filter(|(other, _)| other.name() != witness.name()) {
             let had = history.had_by(&seen);
-            if had == Had::default() {
+            if had == SeenVersions::default() {
                 continue;
             }
 

@@ -3,13 +3,13 @@
 //!
 //! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
 //! tombstones of keys which it still holds. The node then sends `cut`. The peer answers with its
-//! evidence: its version vector in `seen` lines, and its expiry marks. From those, [`Had`] tells
+//! evidence: its version vector in `seen` lines, and its expiry marks. From those, [`SeenVersions`] tells
 //! which of the values that the peer lacks were deleted.
 
 use super::params::{ExchangeParams, Role};
 use super::turn::Turn;
 use crate::core::store::{
-    Entry, ExpiryMarks, Had, MAX_RECEIPTS, MAX_VECTOR_ITEMS, Store, VectorItem,
+    Entry, ExpiryMarks, MAX_RECEIPTS, MAX_VECTOR_ITEMS, SeenVersions, Store, VectorItem,
 };
 use crate::core::wire::{Dialect, Message, write_seen};
 
@@ -104,7 +104,7 @@ impl Evidence {
         }
 
         let proof = &store.proof;
-        let had = Had::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
+        let had = SeenVersions::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
             last_revision_of(params, store, node)
         });
         had.proves_deletion(entry, &proof.marks, self.peer_marks.as_ref())

@@ -2,7 +2,7 @@
 //!
 //! A node that was away for long may hold values whose tombstones its peers have purged. The node
 //! drops such a value only if a peer lacks the value, and provably had it once. This file collects
-//! the evidence, and [`super::verdict`] judges it. `docs/internals/DELETIONS.md` has the argument.
+//! the evidence, and [`super::seen_versions`] judges it. `docs/internals/DELETIONS.md` has the argument.
 
 use super::entry::Entry;
 use super::expiry_marks::ExpiryMarks;
@@ -456,7 +456,7 @@ impl Receipts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::Had;
+    use crate::core::store::SeenVersions;
     use proptest::prelude::*;
 
     const FLOOD_SIZE: u32 = 2 * MAX_VECTOR_ITEMS as u32;
@@ -469,7 +469,8 @@ mod tests {
         /// Whether the verdict takes an entry with this version to have existed at `revision`.
         fn existed_at(&self, revision: u64, version: Version) -> bool {
             let seen = [at(1, revision)];
-            Had::new(&seen, self, &Receipts::default(), |_| Some(u64::MAX)).includes(version)
+            SeenVersions::new(&seen, self, &Receipts::default(), |_| Some(u64::MAX))
+                .includes(version)
         }
     }
 

@@ -2,20 +2,20 @@
 # The proof of deletion for values with a TTL, guests, and pods that are alone. Sourced by tests/scripts/mutations.sh.
 
 # Guards against a fast clock that are weaker than the expiry marks. Each drops a live key in the swarm of absences.
-absence "weaker guard: none" store/verdict.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
+absence "weaker guard: none" store/seen_versions.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
 absence "weaker guard: the present clock" store/map.rs 'self.unsaved.note_time(uptime_ms);' \
     'self.unsaved.note_time(uptime_ms); self.proof.marks = Default::default(); self.proof.marks.raise(self.cluster_time_ms(wall_ms));'
 absence "weaker guard: marks that are never passed on" exchange/mod.rs 'store.proof.marks.merge(marks);' 'let _ = &store;'
 absence "weaker guard: marks that are passed on only with seen" exchange/mod.rs \
     'store.proof.marks.merge(marks);' 'if self.params.is_isolated { store.proof.marks.merge(marks); }'
-absence "weaker guard: only the marks of the peer" store/verdict.rs \
+absence "weaker guard: only the marks of the peer" store/seen_versions.rs \
     '|| holder_marks.may_have_removed(expires_ms)' '|| holder_marks.may_have_removed(expires_ms) && false'
-absence "the proof leaves out keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked && false {'
+absence "the proof leaves out keys with a ttl" store/seen_versions.rs 'if is_marked {' 'if is_marked && false {'
 
 marks() {
     mutation "marks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::marks
 }
-marks "evidence of an older release covers keys with a ttl" store/verdict.rs 'if is_marked {' 'if is_marked || true {'
+marks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if is_marked {' 'if is_marked || true {'
 marks "a purged tombstone raises none" store/map.rs 'self.proof.marks.raise(start_ms);' 'let _ = start_ms;'
 marks "an outdated tombstone raises none" store/map.rs 'self.proof.marks.raise(expired_ms);' 'let _ = expired_ms;'
 marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''

@@ -29,8 +29,8 @@ mutation "an isolated node brings deleted keys back" src/core/exchange/isolation
     '|| entry.is_tombstone() {' '|| true {' --test core_tests exchange::isolation
 mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
     'if !params.is_isolated || !was_confirmed' 'if !was_confirmed' --lib exchange::
-mutation "a peer that never had an entry makes an isolated node drop it" src/core/store/verdict.rs \
-    'let mut had = Self::default();' 'let mut had = Self::default(); had.add(None, true);' \
+mutation "a peer that never had an entry makes an isolated node drop it" src/core/store/seen_versions.rs \
+    'let mut versions = Self::default();' 'let mut versions = Self::default(); versions.add(None, true);' \
     --test core_tests isolation::
 mutation "whoever contacts an isolated node can make it purge" src/core/exchange/mod.rs \
     'if self.params.trusts_peer() {
@@ -40,7 +40,7 @@ mutation "an exchange that left something out counts as seen" src/core/exchange/
     'if self.gaps.we_will_lack {' 'if false {' --test core_tests exchange::isolation
 mutation "a node is ready while it withholds its snapshot" src/core/exchange/conclusions.rs \
     ' || self.params.withholds_up_to.is_some()' '' --test core_tests snapshot::
-mutation "what was seen after a snapshot counts for the next process" src/core/store/verdict.rs \
+mutation "what was seen after a snapshot counts for the next process" src/core/store/seen_versions.rs \
     'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/conclusions.rs \
     'self.summary.purged > 0 || ' '' --test core_tests snapshot::a_node_has
@@ -99,8 +99,8 @@ mutation "each message is received in a step of its own" src/core/wire/message.r
     'self.messages < MAX_STEP_MESSAGES' 'self.messages < MAX_STEP_MESSAGES.min(1)' --test core_tests exchange::turns::records
 mutation "each record is a piece by itself" src/core/exchange/turn.rs \
     'self.out.len() >= FULL_PIECE_BYTES' 'self.out.len() >= FULL_PIECE_BYTES.min(1)' --test core_tests exchange::small_first
-absence "an isolated node drops what its peer never had" store/verdict.rs \
-    'let mut had = Self::default();' 'let mut had = Self::default(); had.add(None, true);'
+absence "an isolated node drops what its peer never had" store/seen_versions.rs \
+    'let mut versions = Self::default();' 'let mut versions = Self::default(); versions.add(None, true);'
 promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
     'self.summary.peer_is_starting = true;' ''
 mutation "the numbers of entries are not compared" src/core/exchange/comparison.rs \

@@ -3,7 +3,7 @@
 //! A value that a file has and the store lacks is either a write that gossip has missed, or a key
 //! that was deleted since. Three rules tell these cases apart:
 //!
-//! 1. If the key was [provably deleted](Had::proves_deletion), the value is left out.
+//! 1. If the key was [provably deleted](SeenVersions::proves_deletion), the value is left out.
 //! 2. A value younger than half of the tombstone TTL is merged. If its key had been deleted, the
 //!    store would still have the tombstone.
 //! 3. Any other value stays in the file until a pod next starts. That pod asks its peers for a
@@ -18,7 +18,7 @@ use crate::core::disk::contents::{Rejection, only_records};
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::history::History;
 use crate::core::disk::volume::Volume;
-use crate::core::store::{Entry, ExpiryMarks, Had, Item, Merged, Store, VectorItem};
+use crate::core::store::{Entry, ExpiryMarks, Item, Merged, SeenVersions, Store, VectorItem};
 use std::io;
 
 /// Files count as in use for this long after this pod has merged a record from them. Their writer
@@ -128,7 +128,7 @@ impl MergedFiles {
 /// What the files say of the values that the store has had. The default is nothing.
 #[derive(Default)]
 struct Evidence {
-    had: Had,
+    had: SeenVersions,
     marks_of_files: ExpiryMarks,
 }
 

@@ -12,7 +12,7 @@ use super::version::Version;
 
 /// Which of the holder's entries the reporter has provably had. The default is none.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub struct Had {
+pub struct SeenVersions {
     by_any_evidence: Versions,
     /// By the evidence that came with expiry marks, which older releases do not keep.
     by_marked_evidence: Versions,
@@ -26,7 +26,7 @@ enum Versions {
     All,
 }
 
-impl Had {
+impl SeenVersions {
     /// Compares what the reporter has `seen` with the holder's checkpoints and receipts.
     /// `last_revision_of` knows the processes whose store the holder continues.
     pub fn new(
@@ -35,19 +35,19 @@ impl Had {
         receipts: &Receipts,
         last_revision_of: impl Fn(u32) -> Option<u64>,
     ) -> Self {
-        let mut had = Self::default();
+        let mut versions = Self::default();
         for item in seen {
             // Beyond its last saved revision, a former process has counted other changes.
             let revision = last_revision_of(item.node).map(|last| item.revision.min(last));
             if let Some(checkpoint) = revision.and_then(|revision| checkpoints.at(revision)) {
-                had.add(checkpoint.oldest_since, item.is_marked);
+                versions.add(checkpoint.oldest_since, item.is_marked);
             }
 
             if let Some(receipt) = receipts.implied_by(item.process()) {
-                had.add(receipt.oldest_since, item.is_marked && receipt.is_marked);
+                versions.add(receipt.oldest_since, item.is_marked && receipt.is_marked);
             }
         }
-        had
+        versions
     }
 
     /// Adds the entries that existed at a checkpoint or a receipt with this `oldest_since`.
