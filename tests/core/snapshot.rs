@@ -334,7 +334,7 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
 }
 
 #[test]
-fn a_comparison_that_was_cut_short_is_no_verdict() {
+fn a_comparison_that_was_cut_short_is_no_deletion_report() {
     let deleted = keys_in(Bucket::of(u64::MAX, 2), "deleted", 1).remove(0);
     let mut node = store_with(1, &values("old", 3 * MAX_PENDING));
     let mut witness = store_with(2, &values("old", 3 * MAX_PENDING));

@@ -308,7 +308,7 @@ impl GossipLoop {
         orders.has_degraded_changed = state.lifecycle.degraded_cause().is_some() != was_degraded;
 
         // A degraded node does not rest, since only its own calls bring the evidence that it has
-        // the map. A node without room for the map calls only for the verdicts that it still needs.
+        // the map. A node without room for the map calls only for the deletion reports that it still needs.
         let lacks_room = state.members.with_excess().next().is_some();
         let needs_calls = if lacks_room {
             state.rejoin.is_rejoining()

@@ -62,7 +62,7 @@ impl LoneLookUps {
         }
     }
 
-    /// Whether there is no other pod that could need this node's tombstones, or give a verdict.
+    /// Whether there is no other pod that could need this node's tombstones, or give a deletion report.
     /// A single DNS answer does not show that: it may be wrong, or the only peer may be restarting.
     pub fn may_purge_alone(&self, members: &Members) -> bool {
         let discovery = &members.discovery;

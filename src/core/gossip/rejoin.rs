@@ -2,8 +2,8 @@
 //!
 //! A node was away if it was cut off or halted for long, or if it has started from a snapshot. Its
 //! peers may have garbage-collected tombstones meanwhile. So the node presents itself as *isolated*
-//! (see `exchange/isolation.rs`), and each peer that it calls gives a *verdict*: which of the
-//! node's old entries were deleted. Until the verdicts are in, the node *withholds* its old entries
+//! (see `exchange/isolation.rs`), and each peer that it calls gives a *deletion report*: which of the
+//! node's old entries were deleted. Until the deletion reports are in, the node *withholds* its old entries
 //! from its peers. This whole procedure is called a *return*.
 //!
 //! A node that starts from a snapshot continues the revisions and checkpoints of the process that
@@ -22,12 +22,12 @@ use std::net::SocketAddr;
 /// How many predecessors of its process a node remembers.
 pub const MAX_FORMER_IDS: usize = 16;
 
-/// The longest that a rejoining node keeps peers waiting for its entries while a verdict is
+/// The longest that a rejoining node keeps peers waiting for its entries while a deletion report is
 /// missing. This is half the default `READY_TIMEOUT`, so that a starting peer gets the entries
 /// before it becomes ready by timeout.
 const MAX_WITHHOLDING_MS: u64 = 5_000;
 
-/// The longest that a rejoining node presents itself as isolated while a verdict is missing. There
+/// The longest that a rejoining node presents itself as isolated while a deletion report is missing. There
 /// is a limit because the exchanges of an isolated node are more expensive.
 const MAX_REJOIN_MS: u64 = 600_000;
 
@@ -59,7 +59,7 @@ pub struct NodeSettings {
 
 #[derive(Clone)]
 enum State {
-    /// The node has no verdicts to ask for. It has had no exchange and no snapshot, so nobody can
+    /// The node has no deletion reports to ask for. It has had no exchange and no snapshot, so nobody can
     /// have deleted its keys; or it is alone; or it has given up on a rejoin.
     New,
     /// The node is in touch with its peers.
@@ -72,13 +72,13 @@ enum State {
 
 /// A rejoin in progress.
 ///
-/// One verdict is not enough. The first peer to answer may be an empty newcomer, or have an equally
+/// One deletion report is not enough. The first peer to answer may be an empty newcomer, or have an equally
 /// stale snapshot, and would spread deleted keys. Even a peer that remembers us may have had fewer
-/// of our changes than another. So the node waits for the verdicts of all listed peers, unless one
+/// of our changes than another. So the node waits for the deletion reports of all listed peers, unless one
 /// peer that is neither starting nor isolated has every entry that the node still holds.
 #[derive(Clone, Default)]
 struct RejoinAttempt {
-    /// The newest version from before the absence; `None` once the verdicts are in.
+    /// The newest version from before the absence; `None` once the deletion reports are in.
     withholds_up_to: Option<Version>,
     /// What was confirmed before the absence. One peer's confirmation during the rejoin must not
     /// lend weight to what another remembers from before it.
@@ -88,7 +88,7 @@ struct RejoinAttempt {
     /// When an exchange first stayed incomplete. From then on a peer waits for what we withhold.
     first_incomplete_ms: Option<u64>,
     last_exchange_ms: u64,
-    verdicts: Vec<Verdict>,
+    reports: Vec<DeletionReport>,
     /// The bystanders that wait for what we withhold, the earliest first.
     bystanders: Vec<Bystander>,
 }
@@ -96,7 +96,7 @@ struct RejoinAttempt {
 /// What the peer of an exchange is to a rejoining node.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
-    /// A listed pod that we have called. Only such a peer gives a verdict.
+    /// A listed pod that we have called. Only such a peer gives a deletion report.
     Listed,
     /// Another pod that we have called.
     Unlisted,
@@ -106,7 +106,7 @@ enum Standing {
 }
 
 /// Each bystander has a wait of its own. Otherwise a Job beside a pod that is cut off would use up
-/// the time that the pod needs for its verdicts, once the network is repaired.
+/// the time that the pod needs for its deletion reports, once the network is repaired.
 #[derive(Clone)]
 struct Bystander {
     node: u32,
@@ -122,7 +122,7 @@ enum RejoinStatus {
 
 /// A peer has shown which of our old entries to drop.
 #[derive(Clone)]
-struct Verdict {
+struct DeletionReport {
     node: u32,
     was_conclusive: bool,
 }
@@ -283,7 +283,7 @@ impl Rejoin {
     }
 
     /// Notes that there is no other pod. A node that has run all along then has nobody to ask for
-    /// a verdict, and must not keep the pod that replaces it waiting.
+    /// a deletion report, and must not keep the pod that replaces it waiting.
     pub(super) fn note_alone(&mut self) {
         if !self.is_rejoining_from_file() {
             self.state = State::New;
@@ -304,7 +304,7 @@ impl Rejoin {
     }
 
     /// Whether the node still waits for peers to show which of its entries to drop.
-    pub fn awaits_verdicts(&self, uptime_ms: u64) -> bool {
+    pub fn awaits_deletion_reports(&self, uptime_ms: u64) -> bool {
         let State::Rejoining(attempt) = &self.state else { return false };
         attempt.withheld_at(uptime_ms).is_some()
     }
@@ -359,7 +359,7 @@ impl RejoinAttempt {
         let has_begun = self.first_exchange_ms.take().is_some();
         if has_begun {
             self.first_incomplete_ms = None;
-            self.verdicts.clear();
+            self.reports.clear();
             self.bystanders.clear();
         }
     }
@@ -406,16 +406,16 @@ impl RejoinAttempt {
     ) -> RejoinStatus {
         let Some(peer) = summary.peer else { return RejoinStatus::Ongoing };
         let began_ms = summary.began_at_uptime_ms;
-        let gives_verdict = standing == Standing::Listed;
+        let gives_report = standing == Standing::Listed;
 
-        // The limit on withholding starts to run only once the node can ask for verdicts, which it
+        // The limit on withholding starts to run only once the node can ask for deletion reports, which it
         // cannot while DNS does not answer.
-        let can_ask_peers = gives_verdict || group::why_incomplete(members).is_none();
+        let can_ask_peers = gives_report || group::why_incomplete(members).is_none();
 
-        // A single replica that has started from its files never gets a verdict. Its Jobs share one
+        // A single replica that has started from its files never gets a deletion report. Its Jobs share one
         // wait, or each of them would have to wait.
-        let expects_verdicts = can_ask_peers && !is_alone;
-        if standing == Standing::Bystander && expects_verdicts {
+        let expects_reports = can_ask_peers && !is_alone;
+        if standing == Standing::Bystander && expects_reports {
             if !summary.is_conclusive() {
                 self.note_waiting_bystander(peer, began_ms);
             }
@@ -425,47 +425,49 @@ impl RejoinAttempt {
         self.first_exchange_ms.get_or_insert(began_ms);
         self.last_exchange_ms = began_ms;
 
-        // No pod waits for a guest's old values, so a guest takes the time for all verdicts.
+        // No pod waits for a guest's old values, so a guest takes the time for all deletion reports.
         if !summary.is_conclusive() && can_ask_peers && !summary.is_guest {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
 
-        // An exchange that was cut short but made progress is no verdict yet, since the next
+        // An exchange that was cut short but made progress is no deletion report yet, since the next
         // exchange will reach further entries.
         let is_cut_short =
             summary.completeness == Completeness::CutShort && !summary.lacks_only_room;
         let has_more_to_compare = is_cut_short && summary.purged + summary.taken > 0;
-        if !gives_verdict || has_more_to_compare {
+        if !gives_report || has_more_to_compare {
             return RejoinStatus::Ongoing;
         }
 
-        self.add_verdict(members, Verdict { node: peer, was_conclusive: summary.is_conclusive() });
-        let has_all_verdicts = members.listed().all(|member| self.has_verdict_of(member.node()));
+        self.add_report(
+            members,
+            DeletionReport { node: peer, was_conclusive: summary.is_conclusive() },
+        );
+        let has_all_reports = members.listed().all(|member| self.has_report_of(member.node()));
         let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
         let has_peer_all = summary.is_complete_except_postponed()
             || (summary.lacks_only_room && summary.is_confirmed_by_peer);
         let is_vouched_for = has_peer_all && is_peer_established;
-        if is_vouched_for || has_all_verdicts {
+        if is_vouched_for || has_all_reports {
             self.withholds_up_to = None;
         }
 
-        let were_all_conclusive = self.verdicts.iter().all(|verdict| verdict.was_conclusive);
-        if (is_vouched_for && summary.is_conclusive()) || (has_all_verdicts && were_all_conclusive)
-        {
+        let were_all_conclusive = self.reports.iter().all(|report| report.was_conclusive);
+        if (is_vouched_for && summary.is_conclusive()) || (has_all_reports && were_all_conclusive) {
             RejoinStatus::Over
         } else {
             RejoinStatus::Ongoing
         }
     }
 
-    /// Keeps only the latest verdict of each process, and none of processes that DNS no longer lists.
-    fn add_verdict(&mut self, members: &Members, verdict: Verdict) {
+    /// Keeps only the latest deletion report of each process, and none of processes that DNS no longer lists.
+    fn add_report(&mut self, members: &Members, report: DeletionReport) {
         let is_listed = |node| members.listed().any(|member| member.node() == Some(node));
-        self.verdicts.retain(|earlier| earlier.node != verdict.node && is_listed(earlier.node));
-        self.verdicts.push(verdict);
+        self.reports.retain(|earlier| earlier.node != report.node && is_listed(earlier.node));
+        self.reports.push(report);
     }
 
-    fn has_verdict_of(&self, node: Option<u32>) -> bool {
-        self.verdicts.iter().any(|verdict| Some(verdict.node) == node)
+    fn has_report_of(&self, node: Option<u32>) -> bool {
+        self.reports.iter().any(|report| Some(report.node) == node)
     }
 }

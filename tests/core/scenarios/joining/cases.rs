@@ -196,7 +196,7 @@ fn a_pod_that_has_its_map_from_a_draining_pod_confirms_writes_at_once() {
 
     // Pod 1 may exit at any moment, and no other listed pod could then end the withholding.
     time_until_us(&mut simulator, |simulator| {
-        assert!(!simulator.nodes[pod].awaits_verdicts(simulator.now_us()));
+        assert!(!simulator.nodes[pod].awaits_deletion_reports(simulator.now_us()));
         simulator.is_serving(pod)
     });
     assert_eq!(delayed_writes(&mut simulator, Ready), 0);
