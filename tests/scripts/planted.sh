@@ -93,7 +93,7 @@ changed "an offer of pushes are not understood" '0.3.0 push' 'travels as push' s
     '"?news" => (words' '"?tidings" => (words'
 changed "the uptime is told in seconds" uptime 'uptime in milliseconds' src/core/wire/extension.rs \
     '"?uptime {ms}"' '"?uptime {}", ms / 1000'
-changed "the marker of unready files has another name" 'marker files' 'removes the marker' src/core/disk/mark.rs \
+changed "the marker of unready files has another name" 'marker files' 'removes the marker' src/core/disk/unready_marker.rs \
     '= ".unready"' '= ".early"'
 changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \
     '= ".damage"' '= ".harm"'

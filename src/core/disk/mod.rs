@@ -12,7 +12,7 @@ mod progress;
 mod snapshot;
 mod journal;
 mod history;
-mod mark;
+mod unready_marker;
 
 // Reading them, and keeping them up to date.
 mod file_pair;
@@ -24,8 +24,8 @@ pub use crate::core::store::SaveInterval;
 pub use backup::{BadJournal, read_records};
 pub use contents::Rejection;
 pub use journal::is_journal;
-pub use mark::{Mark, Worth};
 pub use restore::{FoundFiles, restore};
 pub use saver::{Notice, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock};
 pub use snapshot::{SNAPSHOT_BUFFER_BYTES, SNAPSHOT_STEP_BYTES, SnapshotWriter, is_snapshot};
+pub use unready_marker::{UnreadyMarker, Worth};
 pub use volume::{CURRENT, FileId, Volume, WrittenFile};

@@ -4,7 +4,7 @@ use super::folder::{FileLock, SnapshotFolder};
 use super::load::{Loading, save_interval};
 use super::report::Reporter;
 use crate::core::disk::{
-    CURRENT, Mark, SaveOutcome, SaveReason, Saver, SaverHost, Volume, VolumeLock, Worth,
+    CURRENT, SaveOutcome, SaveReason, Saver, SaverHost, UnreadyMarker, Volume, VolumeLock, Worth,
 };
 use crate::core::store::{NodeRevision, Store};
 use crate::node::state::{Node, wall_ms};
@@ -27,7 +27,7 @@ pub struct SnapshotThread<'a> {
     /// `None` while the lock file cannot even be opened.
     file_lock: Option<FileLock>,
     saver: Saver,
-    mark: Mark,
+    unready_marker: UnreadyMarker,
     /// Whether the node was degraded when the last save began.
     was_degraded: bool,
     reporter: Reporter<'a>,
@@ -69,7 +69,8 @@ impl<'a> SnapshotThread<'a> {
         reporter.report_working();
         found.iter().for_each(|found| reporter.report_found(found));
         let found = found.unwrap_or_default();
-        let (mark, loaded) = Mark::find(&mut folder, found.names().count() > 0, wall_ms());
+        let (unready_marker, loaded) =
+            UnreadyMarker::find(&mut folder, found.names().count() > 0, wall_ms());
 
         let interval = save_interval(&node.config);
         let host = &mut Pacer::new(node);
@@ -92,7 +93,16 @@ impl<'a> SnapshotThread<'a> {
             node.state().lifecycle.end_loading(loaded, node.uptime_ms());
             node.main_thread.wake();
         }
-        Self { node, requests, folder, file_lock, saver, mark, was_degraded: false, reporter }
+        Self {
+            node,
+            requests,
+            folder,
+            file_lock,
+            saver,
+            unready_marker,
+            was_degraded: false,
+            reporter,
+        }
     }
 
     /// Returns after the save at the exit, so that the process does not end in the middle of another.
@@ -117,7 +127,7 @@ impl<'a> SnapshotThread<'a> {
         }
     }
 
-    /// Returns when a save is requested, is needed for readiness or for the mark, or is due by the
+    /// Returns when a save is requested, is needed for readiness or for the marker, or is due by the
     /// saver's schedule. Surveys the volume meanwhile.
     fn wait_until_due(&mut self) {
         loop {
@@ -150,17 +160,17 @@ impl<'a> SnapshotThread<'a> {
         !self.saver.has_lock() && self.file_lock.as_ref().is_some_and(FileLock::is_ours)
     }
 
-    /// Saves, and keeps the mark on files that do not hold the map.
+    /// Saves, and keeps the marker on files that do not hold the map.
     fn save_and_mark(&mut self, request: Option<SaveReason>) -> SaveStatus {
         let state = self.node.state();
         let worth = Worth::of(&state.lifecycle, self.node.uptime_ms(), wall_ms());
         self.was_degraded = state.lifecycle.degraded_cause().is_some();
         drop(state);
 
-        self.mark.before_save(&mut self.folder, worth);
+        self.unready_marker.before_save(&mut self.folder, worth);
         let status = self.save(request);
         if status != SaveStatus::Failed {
-            self.mark.after_save(&mut self.folder, worth);
+            self.unready_marker.after_save(&mut self.folder, worth);
         }
         status
     }

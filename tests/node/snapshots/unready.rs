@@ -1,4 +1,4 @@
-//! The mark on files that a pod has saved before it was ever ready, or while it was degraded.
+//! The marker on files that a pod has saved before it was ever ready, or while it was degraded.
 
 use super::Volume;
 use crate::support::{Cluster, Node, eventually, same};
@@ -15,22 +15,22 @@ fn write_and_await_save(node: &Node, volume: &Volume, key: &str) {
 fn files_are_marked_until_a_ready_node_has_saved_them() {
     let volume = Volume::new();
     let addresses = Cluster::addresses(2);
-    let is_marked = || Path::new(&volume.path("map.unready")).exists();
+    let has_marker = || Path::new(&volume.path("map.unready")).exists();
 
     let mut node = volume.start(&addresses, 0, &[]);
     write_and_await_save(&node, &volume, "early");
-    assert!(!node.is_ready() && is_marked());
+    assert!(!node.is_ready() && has_marker());
     node.kill();
 
     let mut node = volume.start(&addresses, 0, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0]))]);
     node.wait_until_ready();
     assert_eq!(node.read("early"), "value");
-    eventually("the mark is gone", || same(is_marked(), false));
+    eventually("the mark is gone", || same(has_marker(), false));
     node.kill();
 
     let node = volume.start(&addresses, 0, &[]);
     write_and_await_save(&node, &volume, "late");
-    assert!(!node.is_ready() && !is_marked(), "the files still hold the map");
+    assert!(!node.is_ready() && !has_marker(), "the files still hold the map");
 }
 
 #[test]
@@ -38,13 +38,13 @@ fn the_degraded_state_outlasts_a_restart_until_a_peer_has_given_the_map() {
     let volume = Volume::new();
     let addresses = Cluster::addresses(2);
     let [own, other] = [0, 1].map(|index| addresses.list_of(&[index]));
-    let mark = || fs::read_to_string(volume.path("map.unready")).ok();
+    let marker = || fs::read_to_string(volume.path("map.unready")).ok();
     let is_degraded = |node: &Node| node.client().get("/problems").text().contains("keys_missing");
 
     let mut node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
     write_and_await_save(&node, &volume, "since");
     eventually("the mark tells", || {
-        same(mark().is_some_and(|text| text.contains("doubted")), true)
+        same(marker().is_some_and(|text| text.contains("doubted")), true)
     });
     node.kill();
 
@@ -56,7 +56,7 @@ fn the_degraded_state_outlasts_a_restart_until_a_peer_has_given_the_map() {
     let node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
     eventually("it is still degraded", || same(is_degraded(&node), true));
 
-    // No key changes, so only the end of the degraded state can remove the mark.
+    // No key changes, so only the end of the degraded state can remove the marker.
     let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &other)]);
-    eventually("it is no longer degraded", || same((is_degraded(&node), mark()), (false, None)));
+    eventually("it is no longer degraded", || same((is_degraded(&node), marker()), (false, None)));
 }

@@ -1,12 +1,12 @@
-//! The *mark*: the marker file `.unready`, which says that the snapshot beside it may not hold the
+//! The *marker*: the markerer file `.unready`, which says that the snapshot beside it may not hold the
 //! whole map.
 //!
-//! An empty mark says that the pod which saved the snapshot was never ready. A line `doubted MS`
+//! An empty marker says that the pod which saved the snapshot was never ready. A line `doubted MS`
 //! says that the pod was degraded, and that this state expires at the Unix millisecond MS. Such a
 //! snapshot is restored like any other, but is no evidence that the node has the map.
 //!
-//! The mark is a separate file because released versions must still be able to read the snapshot. A
-//! stale mark only makes a pod wait longer, or stay degraded for longer.
+//! The marker is a separate file because released versions must still be able to read the snapshot. A
+//! stale marker only makes a pod wait longer, or stay degraded for longer.
 
 use super::contents::read_line;
 use super::volume::Volume;
@@ -14,7 +14,7 @@ use crate::core::gossip::{Lifecycle, Loaded};
 use crate::core::wire::MapStatus;
 use std::io::{self, BufReader, Write};
 
-const MARK: &str = ".unready";
+const UNREADY_MARKER: &str = ".unready";
 
 /// Pods that share the volume each append a line. Only so many are read.
 const MAX_LINES: usize = 64;
@@ -44,28 +44,28 @@ impl Worth {
     }
 }
 
-/// What this process knows of the mark.
+/// What this process knows of the marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Mark {
+pub enum UnreadyMarker {
     /// There is no mark, and the files are not known to hold the map.
     #[default]
     Absent,
     Unready,
     Degraded,
-    /// The files count as the map: the mark is from a degraded state that has expired.
+    /// The files count as the map: the marker is from a degraded state that has expired.
     Outdated,
     /// The files hold the map. Later saves only add to it.
     Needless,
 }
 
-impl Mark {
-    /// Looks for the mark at the start, and says whether the restored files count as the whole map.
+impl UnreadyMarker {
+    /// Looks for the marker at the start, and says whether the restored files count as the whole map.
     pub fn find(volume: &mut dyn Volume, has_restored: bool, wall_ms: u64) -> (Self, Loaded) {
-        let is_marked = volume.identify(MARK).is_some();
+        let has_marker = volume.identify(UNREADY_MARKER).is_some();
         if !has_restored {
-            return (if is_marked { Self::Unready } else { Self::Absent }, Loaded::Nothing);
+            return (if has_marker { Self::Unready } else { Self::Absent }, Loaded::Nothing);
         }
-        if !is_marked {
+        if !has_marker {
             return (Self::Needless, Loaded::Snapshot);
         }
 
@@ -76,7 +76,7 @@ impl Mark {
         }
     }
 
-    /// Writes the mark if `worth` needs one. Call this before a save. If the volume fails, the save
+    /// Writes the marker if `worth` needs one. Call this before a save. If the volume fails, the save
     /// reports the failure, and the next call tries again.
     pub fn before_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
         let (marked, text) = match (*self, worth) {
@@ -92,7 +92,7 @@ impl Mark {
         }
     }
 
-    /// Removes the mark if it is no longer needed. Call this after a save has succeeded, with the
+    /// Removes the marker if it is no longer needed. Call this after a save has succeeded, with the
     /// `worth` from before that save.
     pub fn after_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
         let unmarked = match (*self, worth) {
@@ -102,22 +102,22 @@ impl Mark {
         };
 
         if !matches!(self, Self::Absent | Self::Needless) {
-            let _ = volume.remove(MARK).and_then(|()| volume.sync_folder());
+            let _ = volume.remove(UNREADY_MARKER).and_then(|()| volume.sync_folder());
         }
         *self = unmarked;
     }
 }
 
 fn append(volume: &mut dyn Volume, text: &str) -> io::Result<()> {
-    let mut file = volume.create(MARK).or_else(|_| volume.append(MARK))?;
+    let mut file = volume.create(UNREADY_MARKER).or_else(|_| volume.append(UNREADY_MARKER))?;
     file.write_all(text.as_bytes())?;
     file.sync()?;
     volume.sync_folder()
 }
 
-/// The latest time in the mark's `doubted` lines: when the degraded state expires.
+/// The latest time in the marker's `doubted` lines: when the degraded state expires.
 fn read_degraded_until_ms(volume: &mut dyn Volume) -> Option<u64> {
-    let (file, _) = volume.open(MARK, 0).ok()?;
+    let (file, _) = volume.open(UNREADY_MARKER, 0).ok()?;
     let mut file = BufReader::new(file);
 
     let lines = (0..MAX_LINES).map_while(|_| read_line(&mut file).ok());
