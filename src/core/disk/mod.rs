@@ -27,5 +27,5 @@ pub use journal::is_journal;
 pub use restore::{FoundFiles, restore};
 pub use saver::{Notice, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock};
 pub use snapshot::{SNAPSHOT_BUFFER_BYTES, SNAPSHOT_STEP_BYTES, SnapshotWriter, is_snapshot};
-pub use unready_marker::{UnreadyMarker, Worth};
+pub use unready_marker::{SnapshotStatus, UnreadyMarker};
 pub use volume::{CURRENT, FileId, Volume, WrittenFile};

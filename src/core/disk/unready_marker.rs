@@ -21,7 +21,7 @@ const MAX_LINES: usize = 64;
 
 /// Whether a snapshot of the node's store would count as the whole map.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Worth {
+pub enum SnapshotStatus {
     Unready,
     /// The node is degraded, at most until this Unix millisecond.
     Degraded {
@@ -33,7 +33,7 @@ pub enum Worth {
     Map,
 }
 
-impl Worth {
+impl SnapshotStatus {
     pub fn of(lifecycle: &Lifecycle, uptime_ms: u64, wall_ms: u64) -> Self {
         match lifecycle.map_status(uptime_ms) {
             MapStatus::Degraded { left_ms } => Self::Degraded { until_ms: wall_ms + left_ms },
@@ -76,12 +76,12 @@ impl UnreadyMarker {
         }
     }
 
-    /// Writes the marker if `worth` needs one. Call this before a save. If the volume fails, the save
+    /// Writes the marker if `status` needs one. Call this before a save. If the volume fails, the save
     /// reports the failure, and the next call tries again.
-    pub fn before_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
-        let (marked, text) = match (*self, worth) {
-            (Self::Absent, Worth::Unready) => (Self::Unready, String::new()),
-            (Self::Absent | Self::Unready, Worth::Degraded { until_ms }) => {
+    pub fn before_save(&mut self, volume: &mut dyn Volume, status: SnapshotStatus) {
+        let (marked, text) = match (*self, status) {
+            (Self::Absent, SnapshotStatus::Unready) => (Self::Unready, String::new()),
+            (Self::Absent | Self::Unready, SnapshotStatus::Degraded { until_ms }) => {
                 (Self::Degraded, format!("doubted {until_ms}\n"))
             }
             _ => return,
@@ -93,12 +93,12 @@ impl UnreadyMarker {
     }
 
     /// Removes the marker if it is no longer needed. Call this after a save has succeeded, with the
-    /// `worth` from before that save.
-    pub fn after_save(&mut self, volume: &mut dyn Volume, worth: Worth) {
-        let unmarked = match (*self, worth) {
-            (_, Worth::Map) | (Self::Outdated | Self::Needless, _) => Self::Needless,
-            (_, Worth::Unproven) => Self::Absent,
-            (_, Worth::Unready | Worth::Degraded { .. }) => return,
+    /// `status` from before that save.
+    pub fn after_save(&mut self, volume: &mut dyn Volume, status: SnapshotStatus) {
+        let unmarked = match (*self, status) {
+            (_, SnapshotStatus::Map) | (Self::Outdated | Self::Needless, _) => Self::Needless,
+            (_, SnapshotStatus::Unproven) => Self::Absent,
+            (_, SnapshotStatus::Unready | SnapshotStatus::Degraded { .. }) => return,
         };
 
         if !matches!(self, Self::Absent | Self::Needless) {

@@ -4,7 +4,8 @@ use super::folder::{FileLock, SnapshotFolder};
 use super::load::{Loading, save_interval};
 use super::report::Reporter;
 use crate::core::disk::{
-    CURRENT, SaveOutcome, SaveReason, Saver, SaverHost, UnreadyMarker, Volume, VolumeLock, Worth,
+    CURRENT, SaveOutcome, SaveReason, Saver, SaverHost, SnapshotStatus, UnreadyMarker, Volume,
+    VolumeLock,
 };
 use crate::core::store::{NodeRevision, Store};
 use crate::node::state::{Node, wall_ms};
@@ -163,14 +164,15 @@ impl<'a> SnapshotThread<'a> {
     /// Saves, and keeps the marker on files that do not hold the map.
     fn save_and_mark(&mut self, request: Option<SaveReason>) -> SaveStatus {
         let state = self.node.state();
-        let worth = Worth::of(&state.lifecycle, self.node.uptime_ms(), wall_ms());
+        let snapshot_status =
+            SnapshotStatus::of(&state.lifecycle, self.node.uptime_ms(), wall_ms());
         self.was_degraded = state.lifecycle.degraded_cause().is_some();
         drop(state);
 
-        self.unready_marker.before_save(&mut self.folder, worth);
+        self.unready_marker.before_save(&mut self.folder, snapshot_status);
         let status = self.save(request);
         if status != SaveStatus::Failed {
-            self.unready_marker.after_save(&mut self.folder, worth);
+            self.unready_marker.after_save(&mut self.folder, snapshot_status);
         }
         status
     }
