@@ -6,7 +6,7 @@
 use crate::api::json;
 
 /// In the plain-text list, marks the line of a [pending](ProblemList::pending) problem.
-pub const PENDING_MARK: &str = "# ";
+pub const PENDING_LABEL: &str = "# ";
 
 /// For pods that do not reach each other. The recommended install leaves the workload's own network
 /// policies as they are, and those may not know the sidecar's ports.
@@ -161,14 +161,14 @@ impl ProblemList {
         self.current.iter().any(|problem| problem.kind == kind)
     }
 
-    /// One line for each problem. Pending ones begin with [`PENDING_MARK`] and have no remedy.
+    /// One line for each problem. Pending ones begin with [`PENDING_LABEL`] and have no remedy.
     pub fn text(&self) -> String {
         let mut text = String::new();
         for Problem { kind, seen, remedy } in &self.current {
             text += &format!("{}: {seen}; {remedy}\n", kind.name());
         }
         for Problem { kind, seen, .. } in &self.pending {
-            text += &format!("{PENDING_MARK}{}: {seen}\n", kind.name());
+            text += &format!("{PENDING_LABEL}{}: {seen}\n", kind.name());
         }
         text
     }

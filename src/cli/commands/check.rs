@@ -2,7 +2,7 @@
 
 use crate::api::encoding::Sink;
 use crate::api::json;
-use crate::api::problems::{PENDING_MARK, POLICY_ADVICE, ProblemKind};
+use crate::api::problems::{PENDING_LABEL, POLICY_ADVICE, ProblemKind};
 use crate::api::room::ROOM_HEADER;
 use crate::cli::client::{self, ApiClient, ClientResponse};
 use crate::cli::command_line::CommandLine;
@@ -142,7 +142,7 @@ impl AskedPod {
     fn suggests_stale_dns(&self) -> bool {
         let Ok(response) = &self.response else { return true };
 
-        let not_listed_yet = format!("{PENDING_MARK}{}:", ProblemKind::NotListed.name());
+        let not_listed_yet = format!("{PENDING_LABEL}{}:", ProblemKind::NotListed.name());
         String::from_utf8_lossy(&response.body).contains(&not_listed_yet)
     }
 }
@@ -190,7 +190,7 @@ impl Report {
 
         let has_map = response.header("Has-Map").is_none();
         for line in String::from_utf8_lossy(&response.body).lines() {
-            match line.strip_prefix(PENDING_MARK) {
+            match line.strip_prefix(PENDING_LABEL) {
                 Some(pending) if has_map && follows_every_roll_out(pending) => {}
                 Some(pending) => note(&format!("for now: {label}{pending}")),
                 None => self.add_problem(label, line),

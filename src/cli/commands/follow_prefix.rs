@@ -12,7 +12,7 @@
 
 use super::follow::LongPoller;
 use super::scan::{JsonLine, scan, visit_lines};
-use crate::api::problems::{PENDING_MARK, ProblemKind};
+use crate::api::problems::{PENDING_LABEL, ProblemKind};
 use crate::cli::client::{ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, failed};
 use crate::cli::output::note;
@@ -254,7 +254,7 @@ impl<'a> PrefixFollower<'a> {
         let lacks_map = response.header("Has-Map").is_some();
         let problems = text_of(response)?;
         let has = |kind: ProblemKind| {
-            let mut names = problems.lines().map(|line| line.trim_start_matches(PENDING_MARK));
+            let mut names = problems.lines().map(|line| line.trim_start_matches(PENDING_LABEL));
             names.any(|line| line.split(':').next() == Some(kind.name()))
         };
 

@@ -57,7 +57,7 @@ pub struct Dialect {
 
     /// What the lines directly before have said about the next record. An empty `seen` line may
     /// also precede a `seen` line, and then says that its items are marked.
-    ephemeral_mark: Option<EphemeralMark>,
+    ephemeral_flag: Option<EphemeralFlag>,
     /// Whether the peer has sent a record with `?expired`. A responder answers that with `?legacy`.
     has_heard_expired: bool,
     cuts_heard: u8,
@@ -110,7 +110,7 @@ pub struct Closing {
 }
 
 #[derive(Clone, Copy)]
-enum EphemeralMark {
+enum EphemeralFlag {
     Plain,
     /// The record deletes a value that would have expired at this time.
     WithExpiry(u64),
@@ -202,24 +202,24 @@ impl Dialect {
 
     /// Takes the peer's next message after the hello.
     pub fn hear(&mut self, message: Message) -> Heard {
-        let mark = self.ephemeral_mark.take();
+        let flag = self.ephemeral_flag.take();
 
         match message {
-            Message::Record(record) => return Heard::Record(self.hear_record(record, mark)),
+            Message::Record(record) => return Heard::Record(self.hear_record(record, flag)),
             Message::Done { node, ahead_ms, taken } => {
                 return Heard::Done(self.closing(node, ahead_ms, taken));
             }
             Message::Isolated(node) => return self.hear_cut(node),
 
             Message::Seen(seen) if seen.is_empty() => {
-                self.ephemeral_mark = Some(EphemeralMark::Plain);
+                self.ephemeral_flag = Some(EphemeralFlag::Plain);
             }
             Message::Seen(seen) => {
-                let items = seen.into_iter().map(|item| VectorItem::new(item, mark.is_some()));
+                let items = seen.into_iter().map(|item| VectorItem::new(item, flag.is_some()));
                 return Heard::Seen(items.collect());
             }
-            Message::Keeps(SIGN_OF_MARKS) if mark.is_none() => return Heard::SignOfMarks,
-            Message::Keeps(ms) => self.hear_keeps(ms, mark),
+            Message::Keeps(SIGN_OF_MARKS) if flag.is_none() => return Heard::SignOfMarks,
+            Message::Keeps(ms) => self.hear_keeps(ms, flag),
             Message::At(revision) => self.earlier_at = self.last_at.replace(revision),
 
             map_status @ Message::Extension(Extension::Map(_)) if self.carries_map_status() => {
@@ -244,11 +244,11 @@ impl Dialect {
         Heard::Nothing
     }
 
-    fn hear_record(&mut self, record: Entry, mark: Option<EphemeralMark>) -> Entry {
-        let record = match mark {
+    fn hear_record(&mut self, record: Entry, flag: Option<EphemeralFlag>) -> Entry {
+        let record = match flag {
             None if self.may_be_expiry(&record) => record.to_tombstone_from(record.version.ms()),
             None => record,
-            Some(EphemeralMark::WithExpiry(ms)) if record.is_tombstone() => {
+            Some(EphemeralFlag::WithExpiry(ms)) if record.is_tombstone() => {
                 record.to_tombstone_from(ms).with_ephemeral(true)
             }
             Some(_) => record.with_ephemeral(true),
@@ -279,9 +279,9 @@ impl Dialect {
         }
     }
 
-    fn hear_keeps(&mut self, ms: u64, mark: Option<EphemeralMark>) {
-        if mark.is_some() && ms < END_OF_TIME_MS {
-            self.ephemeral_mark = Some(EphemeralMark::WithExpiry(ms));
+    fn hear_keeps(&mut self, ms: u64, flag: Option<EphemeralFlag>) {
+        if flag.is_some() && ms < END_OF_TIME_MS {
+            self.ephemeral_flag = Some(EphemeralFlag::WithExpiry(ms));
         } else if ms == self.assumed_tombstone_ttl_ms() {
             self.next_version = VERSION_WITH_EXTENSIONS;
         } else {

@@ -47,14 +47,14 @@ proptest! {
 }
 
 #[test]
-fn an_ephemeral_record_that_replaces_a_lasting_value_loses_its_mark() {
+fn an_ephemeral_record_that_replaces_a_lasting_value_loses_its_flag() {
     let lasting = Entry::new("key", Version::new(WALL_MS, 0, 2), b"old", None);
     let brief = Entry::new("key", Version::new(WALL_MS, 1, 3), b"new", Some(WALL_MS + 1_000));
     let records = [lasting, brief.with_ephemeral(true)];
-    let is_marked = |records| store_with(1, records).entry("key").unwrap().is_ephemeral();
+    let is_ephemeral = |records| store_with(1, records).entry("key").unwrap().is_ephemeral();
 
-    assert!(is_marked(&records[1..]), "the ephemeral record alone");
-    assert!(!is_marked(&records[..]), "after the lasting value");
+    assert!(is_ephemeral(&records[1..]), "the ephemeral record alone");
+    assert!(!is_ephemeral(&records[..]), "after the lasting value");
 }
 
 #[test]
