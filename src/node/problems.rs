@@ -90,7 +90,7 @@ fn advise_on_policy(problems: &mut [Problem]) {
 
 /// Says that changes have not reached the disk for too long and why, if that is so.
 pub fn describe_overdue_save(node: &Node) -> Option<String> {
-    let overdue_s = node.store().unsaved.overdue_ms() / 1000;
+    let overdue_s = node.store().dirty.overdue_ms() / 1000;
     if overdue_s < MAX_OVERDUE_S {
         return None;
     }

@@ -4,9 +4,9 @@
 //! drops such a value only if a peer lacks the value, and provably had it once. This file collects
 //! the evidence, and [`super::seen_versions`] judges it. `docs/internals/DELETIONS.md` has the argument.
 
+use super::dirty::Urgency;
 use super::entry::Entry;
 use super::expiry_marks::ExpiryMarks;
-use super::unsaved::Urgency;
 use super::version::Version;
 
 /// The most processes remembered.
@@ -140,12 +140,12 @@ impl Proof {
     /// How soon the changes to the version vector and the receipts should be on disk.
     pub(super) fn urgency(&self) -> Urgency {
         let of_seen =
-            if self.version_vector.is_unsaved { Urgency::Eventually } else { Urgency::Never };
+            if self.version_vector.is_dirty { Urgency::Eventually } else { Urgency::Never };
         of_seen.max(self.receipts.urgency)
     }
 
     pub(super) fn mark_saved(&mut self) {
-        self.version_vector.is_unsaved = false;
+        self.version_vector.is_dirty = false;
         self.receipts.urgency = Urgency::Never;
     }
 }
@@ -161,7 +161,7 @@ impl Proof {
 pub struct VersionVector {
     seen: Vec<VectorSlot>,
     /// Whether the list has changed since it was last written to disk.
-    is_unsaved: bool,
+    is_dirty: bool,
 }
 
 struct VectorSlot {
@@ -175,7 +175,7 @@ impl VersionVector {
     pub fn record(&mut self, item: VectorItem) {
         match self.index_of(item.node) {
             Some(index) => {
-                self.is_unsaved |= self.seen[index].item != item;
+                self.is_dirty |= self.seen[index].item != item;
                 self.seen[index].item = item;
 
                 // A process in the back half stays there, out of the way of new processes.
@@ -188,7 +188,7 @@ impl VersionVector {
                     self.seen.remove(EVICTION_INDEX);
                 }
                 self.seen.insert(0, VectorSlot { item, met_at_uptime_ms: None });
-                self.is_unsaved = true;
+                self.is_dirty = true;
             }
         }
     }
@@ -213,7 +213,7 @@ impl VersionVector {
             match self.index_of(item.node) {
                 Some(index) if strength(self.seen[index].item) < strength(item) => {
                     self.seen[index].item = item;
-                    self.is_unsaved = true;
+                    self.is_dirty = true;
                 }
                 None if eviction_index < MAX_VECTOR_ITEMS => {
                     // The peer's longest-known processes come last, and must not be the ones to go.
@@ -221,7 +221,7 @@ impl VersionVector {
                         self.seen.remove(eviction_index);
                     }
                     self.seen.push(VectorSlot { item, met_at_uptime_ms: None });
-                    self.is_unsaved = true;
+                    self.is_dirty = true;
                 }
                 _ => {}
             }

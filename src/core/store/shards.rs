@@ -152,14 +152,13 @@ impl Shards {
         self.entries_mut(shard).filter(|entry| entry.was_taken())
     }
 
-    /// A shard's next entry that is marked as unsaved. If the table was rebuilt, the walk starts
+    /// A shard's next entry that is marked as dirty. If the table was rebuilt, the walk starts
     /// over.
-    pub fn next_unsaved(&mut self, shard: usize, cursor: &mut ShardCursor) -> Option<&mut Entry> {
+    pub fn next_dirty(&mut self, shard: usize, cursor: &mut ShardCursor) -> Option<&mut Entry> {
         let shard = &mut self.shards[shard];
         let first_slot = if shard.was_rebuilt_since(cursor) { 0 } else { cursor.slot };
-        let is_unsaved =
-            |&slot: &usize| shard.entries.get_bucket(slot).is_some_and(Entry::is_unsaved);
-        let slot = (first_slot..shard.entries.num_buckets()).find(is_unsaved)?;
+        let is_dirty = |&slot: &usize| shard.entries.get_bucket(slot).is_some_and(Entry::is_dirty);
+        let slot = (first_slot..shard.entries.num_buckets()).find(is_dirty)?;
 
         *cursor = ShardCursor { slot: slot + 1, rebuilds: shard.rebuilds };
         shard.entries.get_bucket_mut(slot)

@@ -55,7 +55,7 @@ fn store_gauges(node: &Node) -> Vec<Gauge> {
         "full", "full", store.is_full(),
             "1 if this pod has refused a peer's record for lack of room; 0 again once an \
              exchange shows that nothing is missing";
-        "unsavedSecs", "unsaved_seconds", store.unsaved.overdue_ms() / 1000,
+        "unsavedSecs", "unsaved_seconds", store.dirty.overdue_ms() / 1000,
             "seconds for which the oldest change has been due that is not in SNAPSHOT_FILE \
              yet; 0 if there is none";
         "defaults", "defaults", store.defaults().count(),

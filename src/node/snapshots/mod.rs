@@ -38,7 +38,7 @@ impl Snapshots {
     pub fn start(node: &Arc<Node>) -> io::Result<Option<Arc<Self>>> {
         let Some(path) = node.config.snapshot_file.clone() else { return Ok(None) };
         node.state().lifecycle.begin_loading();
-        node.store().unsaved.track(save_interval(&node.config));
+        node.store().dirty.track(save_interval(&node.config));
 
         let snapshots = Arc::new(Self {
             node: node.clone(),

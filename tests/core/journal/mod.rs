@@ -96,7 +96,7 @@ fn a_change_is_overdue_from_when_it_is_due_until_a_save_succeeds() {
         let mut pod = Pod::start_as(&Default::default(), 1, Start { interval, ..USUAL });
         pod.save();
         pod.process.uptime_ms += 100_000;
-        assert_eq!(pod.store().unsaved.overdue_ms(), 0, "an idle pod has nothing to save");
+        assert_eq!(pod.store().dirty.overdue_ms(), 0, "an idle pod has nothing to save");
 
         // Neither later writes nor failed saves make the change any younger.
         for _ in 0..50 {
@@ -106,10 +106,10 @@ fn a_change_is_overdue_from_when_it_is_due_until_a_save_succeeds() {
             pod.disk.resume();
             pod.process.uptime_ms += 1_000;
         }
-        assert_eq!(pod.store().unsaved.overdue_ms(), overdue_ms);
+        assert_eq!(pod.store().dirty.overdue_ms(), overdue_ms);
 
         pod.save();
-        assert_eq!(pod.store().unsaved.overdue_ms(), 0);
+        assert_eq!(pod.store().dirty.overdue_ms(), 0);
     }
 }
 

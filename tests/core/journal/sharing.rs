@@ -48,7 +48,7 @@ fn while_all_is_well_one_pod_writes_and_nothing_is_overdue() {
             group.run_for(TICK_MS);
 
             for sharer in group.pods.values_mut() {
-                assert!(sharer.pod.store().unsaved.overdue_ms() <= 1_500, "{locks:?}, tick {tick}");
+                assert!(sharer.pod.store().dirty.overdue_ms() <= 1_500, "{locks:?}, tick {tick}");
                 assert_eq!(sharer.failures, 0);
             }
         }
@@ -129,7 +129,7 @@ fn renewals_reach_the_disk_whenever_the_holder_fails() {
             group.run_for(30_000 + FEW_SECONDS_MS);
 
             assert_eq!(group.after_power_cut()["session"], b"new", "after {fails_after_s} s");
-            assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 0);
+            assert_eq!(group.pod(2).store().dirty.overdue_ms(), 0);
             group.assert_heals(&format!("after {fails_after_s} s"));
         }
     }
@@ -147,7 +147,7 @@ fn a_renewal_that_nobody_can_save_is_overdue() {
     group.run_for(70_000);
 
     assert!(group.sharer(2).failures > 0);
-    assert_eq!(group.pod(2).store().unsaved.overdue_ms(), 40_000);
+    assert_eq!(group.pod(2).store().dirty.overdue_ms(), 40_000);
 
     group.disk.set_capacity(1 << 20);
     group.assert_heals("");
@@ -402,7 +402,7 @@ fn a_pod_without_a_place_or_room_fails_until_it_has_both() {
         // With room, the holder removes what the others have saved, and so frees their names.
         assert_eq!(group.after_power_cut().len(), if has_room { 6 } else { 0 });
         assert!(group.sharer(6).failures > 0);
-        assert_eq!(group.pod(6).store().unsaved.overdue_ms(), if has_room { 0 } else { 40_000 });
+        assert_eq!(group.pod(6).store().dirty.overdue_ms(), if has_room { 0 } else { 40_000 });
 
         group.disk.set_capacity(1 << 20);
         group.assert_heals(&format!("{has_room}"));

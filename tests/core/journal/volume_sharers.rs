@@ -204,7 +204,7 @@ impl Sharers {
         assert_eq!(writers, 1, "{context}");
         for sharer in self.pods.values_mut() {
             assert_eq!((sharer.failures, sharer.pod.faults()), (0, vec![]), "{context}");
-            assert_eq!(sharer.pod.store().unsaved.overdue_ms(), 0, "{context}");
+            assert_eq!(sharer.pod.store().dirty.overdue_ms(), 0, "{context}");
         }
 
         let mut names = self.disk.names();

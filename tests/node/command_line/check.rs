@@ -208,15 +208,15 @@ fn files_that_cannot_be_used_count_until_they_are_mended() {
     let folder = format!("{}/volume", scratch.path);
     let snapshot = format!("{folder}/map");
     let without_defaults = Node::alone(&[("DEFAULTS_DIR", &folder)]);
-    let unsaved = Node::alone(&[("SNAPSHOT_FILE", &snapshot), ("SNAPSHOT_INTERVAL", "10ms")]);
-    unsaved.write("key", "value");
+    let dirty = Node::alone(&[("SNAPSHOT_FILE", &snapshot), ("SNAPSHOT_INTERVAL", "10ms")]);
+    dirty.write("key", "value");
 
     assert_only_problem(&without_defaults, "defaults_unreadable", "DEFAULTS_DIR");
-    assert_only_problem(&unsaved, "snapshot_failing", &snapshot);
+    assert_only_problem(&dirty, "snapshot_failing", &snapshot);
 
     std::fs::create_dir(&folder).expect("the scratch folder is ours");
     assert_recovers(&without_defaults);
-    assert_recovers(&unsaved);
+    assert_recovers(&dirty);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 
 # Guards against a fast clock that are weaker than the expiry marks. Each drops a live key in the swarm of absences.
 absence "weaker guard: none" store/seen_versions.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
-absence "weaker guard: the present clock" store/map.rs 'self.unsaved.note_time(uptime_ms);' \
-    'self.unsaved.note_time(uptime_ms); self.proof.marks = Default::default(); self.proof.marks.raise(self.cluster_time_ms(wall_ms));'
+absence "weaker guard: the present clock" store/map.rs 'self.dirty.note_time(uptime_ms);' \
+    'self.dirty.note_time(uptime_ms); self.proof.marks = Default::default(); self.proof.marks.raise(self.cluster_time_ms(wall_ms));'
 absence "weaker guard: marks that are never passed on" exchange/mod.rs 'store.proof.marks.merge(marks);' 'let _ = &store;'
 absence "weaker guard: marks that are passed on only with seen" exchange/mod.rs \
     'store.proof.marks.merge(marks);' 'if self.params.is_isolated { store.proof.marks.merge(marks); }'

@@ -52,14 +52,14 @@ room_test "nobody asks whether a silent pod has drained" gossip/peer_exchange.rs
 room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_small &&' 'if false && is_small &&' exchange::full
 room_test "deleted logins leave no reserve" store/map.rs 'set_had_ttl(entry.is_tombstone() &&' 'set_had_ttl(false &&' store::quota
 room_test "a late deletion of a login ends at once" store/expiry.rs '.filter(|_| !is_early_record(record, now_ms))' '' store::tombstones
-room_test "the purge of a deleted login is not saved" store/unsaved.rs 'hid_unexpired_value && entry' 'false && hid_unexpired_value && entry' journal::
+room_test "the purge of a deleted login is not saved" store/dirty.rs 'hid_unexpired_value && entry' 'false && hid_unexpired_value && entry' journal::
 room_test "files that do not fit delete nothing" disk/saver/merge.rs 'if deletes_stored_value {' 'if false && deletes_stored_value {' journal::sharing
 room_test "files that do not fit are read less often than tombstones last" disk/saver/inventory.rs 'own_ttl_ms()) / 2)' 'own_ttl_ms()) * 9)' journal::sharing
 room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_quota {' 'if false && self.may_outgrow_quota {' journal::churn
 
 # Large maps, and old groups.
 room_test "full maps are compared in one go" exchange/comparison.rs 'self.walk == Walk::Whole &&' 'false &&' exchange::full
-room "purged tombstones stay in the files" store/unsaved.rs 'self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
+room "purged tombstones stay in the files" store/dirty.rs 'self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
 mutation "an inherited version vector is sorted" src/core/exchange/isolation.rs \
     'let mut seen = store.vector_for_peer();' 'let mut seen = store.vector_for_peer(); seen.chunks_mut(32).for_each(|line| line.sort_by_key(|item| item.node));' \
     --test core_tests absences::old_group

@@ -1,7 +1,7 @@
 //! A *follower* is a pod on a shared volume that leaves the saving to another pod, and checks that
 //! its own writes reach the disk.
 //!
-//! The follower collects (*takes*) its unsaved entries as a save does, but does not write them.
+//! The follower collects (*takes*) its dirty entries as a save does, but does not write them.
 //! Instead it tails the other pods' files, and stops waiting for each entry that it finds there
 //! (*ticks it off*). So the follower trusts neither the lock nor gossip, and works beside a saving
 //! pod of any release.
@@ -10,7 +10,7 @@ use super::host::{SaveReason, SaverHost};
 use crate::core::disk::contents::only_records;
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::volume::{PLACES, Volume, if_found, journal_of};
-use crate::core::store::{SHARDS, SaveScope, UnsavedCursor};
+use crate::core::store::{DirtyCursor, SHARDS, SaveScope};
 use std::io;
 
 /// How long a change may be overdue before the follower saves the map itself. A save to a slow
@@ -39,7 +39,7 @@ pub(super) struct Follower {
     read: Vec<FilePair>,
     /// The entries that the follower is waiting to find on disk. Later changes are taken only once
     /// these have all been found.
-    taken: Option<UnsavedCursor>,
+    taken: Option<DirtyCursor>,
     /// Whether the follower has gone back to the start of the files to look for the `taken`
     /// entries.
     has_started_over: bool,
@@ -55,19 +55,19 @@ pub(super) enum WriteStatus {
 
 impl Follower {
     /// Starts following: from now on the store marks only the entries that `scope` covers as
-    /// unsaved. `read` are the files that were read already, which hold none of those entries.
+    /// dirty. `read` are the files that were read already, which hold none of those entries.
     pub fn begin(host: &mut dyn SaverHost, scope: SaveScope, read: Vec<FilePair>) -> Self {
-        host.with_store(&mut |store, _| store.unsaved.set_scope(scope));
+        host.with_store(&mut |store, _| store.dirty.set_scope(scope));
         for shard in 0..SHARDS {
-            host.with_store(&mut |store, wall_ms| store.narrow_marks(shard, wall_ms));
+            host.with_store(&mut |store, wall_ms| store.narrow_dirty_set(shard, wall_ms));
         }
         Self { read, taken: None, has_started_over: false, exit_began_ms: None }
     }
 
-    /// Stops following: from now on the store marks every change as unsaved. Only a new snapshot
+    /// Stops following: from now on the store marks every change as dirty. Only a new snapshot
     /// saves the earlier changes that were not marked.
     pub fn end(self, host: &mut dyn SaverHost) {
-        host.with_store(&mut |store, _| store.unsaved.set_scope(SaveScope::Everything));
+        host.with_store(&mut |store, _| store.dirty.set_scope(SaveScope::Everything));
         host.put_back(self.taken.unwrap_or_default());
     }
 
@@ -101,8 +101,8 @@ impl Follower {
         }
 
         let has_later_writes = host.ask(|store, _| {
-            store.unsaved.shorten_wait(USUAL_WAIT_MS);
-            store.unsaved.bytes() > 0
+            store.dirty.shorten_wait(USUAL_WAIT_MS);
+            store.dirty.bytes() > 0
         });
         if is_deferred_write_due(now_ms, host) {
             return self.wait(now_ms, host);
@@ -118,7 +118,7 @@ impl Follower {
 
     /// Decides whether to go on waiting, after a look that began at `looked_ms` has missed a write.
     fn wait(&mut self, looked_ms: u64, host: &mut dyn SaverHost) -> WriteStatus {
-        let (node, overdue_ms) = host.ask(|store, _| (store.node(), store.unsaved.overdue_ms()));
+        let (node, overdue_ms) = host.ask(|store, _| (store.node(), store.dirty.overdue_ms()));
         let now_ms = host.uptime_ms();
 
         // The time since the look began does not count: the writes may have been saved meanwhile.
@@ -152,7 +152,7 @@ impl Follower {
         &mut self,
         name: &'static str,
         cluster: &str,
-        taken: &UnsavedCursor,
+        taken: &DirtyCursor,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> io::Result<()> {
@@ -189,11 +189,11 @@ impl Follower {
 }
 
 fn is_deferred_write_due(uptime_ms: u64, host: &mut dyn SaverHost) -> bool {
-    let due_ms = host.ask(|store, _| store.unsaved.deferred_due_ms());
+    let due_ms = host.ask(|store, _| store.dirty.deferred_due_ms());
     due_ms.is_some_and(|due_ms| due_ms <= uptime_ms)
 }
 
-fn is_all_ticked_off(taken: &mut UnsavedCursor, host: &mut dyn SaverHost) -> bool {
+fn is_all_ticked_off(taken: &mut DirtyCursor, host: &mut dyn SaverHost) -> bool {
     loop {
         if let Some(answer) = host.ask(|store, _| store.is_all_ticked_off(taken)) {
             return answer;

@@ -1,7 +1,7 @@
 //! The saver's interface to the running node: the [`SaverHost`] trait, the reason for a save, and
 //! its outcome.
 
-use crate::core::store::{NodeRevision, Store, UnsavedCursor};
+use crate::core::store::{DirtyCursor, NodeRevision, Store};
 use std::io;
 
 /// The node whose map is saved. Tests have their own implementations.
@@ -26,16 +26,16 @@ impl dyn SaverHost + '_ {
         result.expect("the host runs the step")
     }
 
-    /// Takes every unsaved entry, and so clears its dirty bit. The store is locked for one shard at
+    /// Takes every dirty entry, and so clears its dirty bit. The store is locked for one shard at
     /// a time.
-    pub(super) fn take_all(&mut self) -> UnsavedCursor {
+    pub(super) fn take_all(&mut self) -> DirtyCursor {
         let mut taken = self.ask(|store, _| store.begin_saving());
-        while self.ask(|store, _| store.take_unsaved(&mut taken, &mut |_| true)) {}
+        while self.ask(|store, _| store.take_dirty(&mut taken, &mut |_| true)) {}
         taken
     }
 
-    /// Marks the entries that a failed save has taken as unsaved again, shard by shard.
-    pub(super) fn put_back(&mut self, mut taken: UnsavedCursor) {
+    /// Marks the entries that a failed save has taken as dirty again, shard by shard.
+    pub(super) fn put_back(&mut self, mut taken: DirtyCursor) {
         while self.ask(|store, _| store.put_back(&mut taken)) {}
     }
 }

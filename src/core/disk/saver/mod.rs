@@ -75,7 +75,7 @@ impl Saver {
         lock: VolumeLock,
         host: &mut dyn SaverHost,
     ) -> Self {
-        host.with_store(&mut |store, _| store.unsaved.track(interval));
+        host.with_store(&mut |store, _| store.dirty.track(interval));
 
         let now_ms = host.uptime_ms();
         let read = found.read.clone();
@@ -91,7 +91,7 @@ impl Saver {
 
         if lock == VolumeLock::Theirs {
             saver.follow(read, host);
-            host.with_store(&mut |store, _| store.unsaved.restart_wait());
+            host.with_store(&mut |store, _| store.dirty.restart_wait());
         } else if let [pair] = read[..] {
             // If other files were merged in, the current files would not hold the whole map.
             saver.own = (pair.name() == CURRENT && pair.can_be_continued()).then(|| {
@@ -385,7 +385,7 @@ impl Saver {
             self.inventory.add_notice(Notice::Displaced(name));
             self.note_other_writer();
             self.follow(Vec::new(), host);
-            host.with_store(&mut |store, _| store.unsaved.restart_wait());
+            host.with_store(&mut |store, _| store.dirty.restart_wait());
         }
         Ok(())
     }
@@ -398,7 +398,7 @@ impl Saver {
     }
 
     /// Makes this pod a follower, which leaves the saving to other pods. `read` are the files that
-    /// it has read already, which hold none of its unsaved writes.
+    /// it has read already, which hold none of its dirty writes.
     fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
         let scope = if self.lock == VolumeLock::Theirs {
             SaveScope::WatchWritesOf(host.ask(|store, _| store.node()))

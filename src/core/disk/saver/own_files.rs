@@ -13,11 +13,11 @@ use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
 use crate::core::disk::progress::{checkpoint_lines, evidence_lines, mark_revision, node_lines};
 use crate::core::disk::snapshot::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use crate::core::disk::volume::{Volume, WrittenFile, journal_of};
-use crate::core::store::{Entry, Receipt, SHARDS, UnsavedCursor, VectorItem};
+use crate::core::store::{DirtyCursor, Entry, Receipt, SHARDS, VectorItem};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
-/// A snapshot and its journal that hold the whole map, except for the entries marked as unsaved.
+/// A snapshot and its journal that hold the whole map, except for the entries marked as dirty.
 #[derive(Clone)]
 pub(super) struct OwnFiles {
     pair: FilePair,
@@ -39,7 +39,7 @@ pub(super) struct OpenSnapshot<'a> {
 /// A save between its first record and its progress lines.
 struct OpenSave {
     node: u32,
-    cursor: UnsavedCursor,
+    cursor: DirtyCursor,
     /// The store's `seen` revisions before the first record.
     seen: Vec<VectorItem>,
     /// The `node` and `out-of-touch` lines as of that same moment.
@@ -88,7 +88,7 @@ impl OwnFiles {
         host: &mut dyn SaverHost,
     ) -> Option<Self> {
         for shard in 0..SHARDS {
-            host.with_store(&mut |store, _| store.mark_all_unsaved(shard));
+            host.with_store(&mut |store, _| store.mark_all_dirty(shard));
         }
 
         // A journal cannot record a deletion whose tombstone was purged. So files that still hold
@@ -99,7 +99,7 @@ impl OwnFiles {
                 has_deleted_key |= store.lacks(record, wall_ms);
                 store.mark_saved(record);
                 if store.entry(record.key()).is_none() {
-                    store.unsaved.note_dropped(record);
+                    store.dirty.note_dropped(record);
                 }
             });
         };
@@ -112,8 +112,8 @@ impl OwnFiles {
         (own.verify(volume).ok()? && own.append(volume, host, None).is_ok()).then_some(own)
     }
 
-    /// Appends the unsaved entries and the progress lines to the journal, and syncs it. After a
-    /// failure, the entries are unsaved as before, and can be appended again.
+    /// Appends the dirty entries and the progress lines to the journal, and syncs it. After a
+    /// failure, the entries are dirty as before, and can be appended again.
     pub fn append(
         &mut self,
         volume: &mut dyn Volume,
@@ -121,7 +121,7 @@ impl OwnFiles {
         snapshot: Option<OpenSnapshot<'_>>,
     ) -> io::Result<()> {
         self.append_to(&journal_of(self.pair.name()), volume, host, snapshot)?;
-        host.with_store(&mut |store, _| store.unsaved.note_saved());
+        host.with_store(&mut |store, _| store.dirty.note_saved());
         Ok(())
     }
 
@@ -173,7 +173,7 @@ impl OwnFiles {
     }
 }
 
-/// Takes all unsaved entries. Full batches are written; the last stays open.
+/// Takes all dirty entries. Full batches are written; the last stays open.
 fn write_records(
     save: &mut OpenSave,
     host: &mut dyn SaverHost,
@@ -187,7 +187,7 @@ fn write_records(
         let step_start = batch.len();
         let mut step_records = 0;
         host.with_store(&mut |store, _| {
-            has_more = store.take_unsaved(cursor, &mut |entry| {
+            has_more = store.take_dirty(cursor, &mut |entry| {
                 write_record(batch, entry);
                 step_records += 1;
 
@@ -219,9 +219,9 @@ impl OpenSave {
 
     /// Adds the `seen` revisions that the files do not hold yet.
     fn add_seen(&mut self, own: &OwnFiles) {
-        let is_unsaved = |item: &VectorItem| !own.seen.contains(item);
-        let unsaved: Vec<VectorItem> = self.seen.iter().copied().filter(is_unsaved).collect();
-        write_seen(&mut self.batch, &unsaved);
+        let is_dirty = |item: &VectorItem| !own.seen.contains(item);
+        let dirty: Vec<VectorItem> = self.seen.iter().copied().filter(is_dirty).collect();
+        write_seen(&mut self.batch, &dirty);
     }
 
     /// Adds the empty line that ends the records, and the progress lines. Returns the receipts that
@@ -235,10 +235,10 @@ impl OpenSave {
 
         host.ask(|store, wall_ms| {
             let receipts = store.proof.receipts.all().to_vec();
-            let mut unsaved = receipts.clone();
-            unsaved.retain(|receipt| !own.receipts.contains(receipt));
+            let mut dirty = receipts.clone();
+            dirty.retain(|receipt| !own.receipts.contains(receipt));
 
-            self.batch.extend(evidence_lines(store, &unsaved).bytes());
+            self.batch.extend(evidence_lines(store, &dirty).bytes());
             self.batch.extend(mark_revision(store, &former_ids, wall_ms).bytes());
             if !own.has_own_batch {
                 self.batch.extend(checkpoint_lines(store).bytes());

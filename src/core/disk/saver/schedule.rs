@@ -65,7 +65,7 @@ impl Schedule {
     /// When a follower next has to check the saving pod's files.
     pub fn follower_due_ms(&self, store: &Store) -> Option<u64> {
         let at_once_ms = (store.urgency() == Urgency::Soon).then_some(0);
-        self.look_again_ms.or(at_once_ms).or(store.unsaved.deferred_due_ms())
+        self.look_again_ms.or(at_once_ms).or(store.dirty.deferred_due_ms())
     }
 
     /// When the first snapshot is due, for a pod that has to save and has no files of its own yet.

@@ -13,7 +13,7 @@ use crate::core::disk::volume::{
     CURRENT, Volume, WrittenFile, if_found, is_overtaken, journal_of, lacks_room, next_journal_of,
     overtaken, put_new_journal_in_place,
 };
-use crate::core::store::{UnsavedCursor, Urgency, restorable_bytes};
+use crate::core::store::{DirtyCursor, Urgency, restorable_bytes};
 use std::io::{self, BufWriter, Write};
 
 /// A journal is always allowed to grow to this length.
@@ -63,11 +63,11 @@ impl<'a> FileWriter<'a> {
 
     /// Saves the changes to this place. Unless that fails, its files are this pod's own afterwards.
     pub fn write(&mut self, place: SavePlace, reason: SaveReason) -> io::Result<SaveOutcome> {
-        let mut changes = UnsavedChanges::take(self.host);
+        let mut changes = DirtyChanges::take(self.host);
 
         let Some(files) = self.own.as_ref().map(OwnFiles::pair) else {
-            // While this pod was a follower, the store did not mark every change as unsaved.
-            self.host.with_store(&mut |store, _| store.unsaved.note_change(Urgency::Soon));
+            // While this pod was a follower, the store did not mark every change as dirty.
+            self.host.with_store(&mut |store, _| store.dirty.note_change(Urgency::Soon));
             self.rewrite(place, RewritePace::InOneGo)?;
             return Ok(SaveOutcome::Written);
         };
@@ -127,21 +127,21 @@ impl<'a> FileWriter<'a> {
     ///
     /// The new snapshot is written under a temporary name, synced, and then renamed. Only after
     /// that are the files removed whose contents it has taken over. If it cannot be written, the
-    /// old files and the marks of the unsaved entries are as before.
+    /// old files and the marks of the dirty entries are as before.
     fn rewrite(&mut self, place: SavePlace, pace: RewritePace) -> io::Result<()> {
-        // The snapshot begins after this, so it will hold all entries that are unsaved now.
+        // The snapshot begins after this, so it will hold all entries that are dirty now.
         let taken = match pace {
             RewritePace::InOneGo => self.host.take_all(),
             RewritePace::InBackground => {
                 self.append(None)?;
-                UnsavedCursor::default()
+                DirtyCursor::default()
             }
         };
 
         // Each process has its own temporary name, so that no process renames another's
         // half-written file into place.
         let (node, dropped_bytes) =
-            self.host.ask(|store, _| (store.node(), store.unsaved.dropped_bytes()));
+            self.host.ask(|store, _| (store.node(), store.dirty.dropped_bytes()));
         let temporary = format!(".tmp-{node:08x}");
         let written = self.write_snapshot(&temporary, place, pace);
         let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
@@ -154,7 +154,7 @@ impl<'a> FileWriter<'a> {
         let whose = if own.is_some() { Replaced::Own } else { Replaced::Others };
         let placed = self.put_in_place(new, &temporary, old, whose);
         remove_on_error(placed, self.volume, &temporary)?;
-        self.host.with_store(&mut |store, _| store.unsaved.forget_dropped(dropped_bytes));
+        self.host.with_store(&mut |store, _| store.dirty.forget_dropped(dropped_bytes));
 
         if whose == Replaced::Others {
             self.inventory.add_notice(Notice::Claimed(place.name));
@@ -202,7 +202,7 @@ impl<'a> FileWriter<'a> {
             self.volume.remove_unfinished(if name == CURRENT { 0 } else { ABANDONED_AFTER_MS });
         }
         self.volume.sync_folder()?;
-        self.host.with_store(&mut |store, _| store.unsaved.note_saved());
+        self.host.with_store(&mut |store, _| store.dirty.note_saved());
 
         // Only now is the content of the older files safe in the snapshot.
         if flaw == Some(Flaw::Damaged) {
@@ -222,11 +222,11 @@ impl<'a> FileWriter<'a> {
         Ok(())
     }
 
-    /// Appends the receipts, unless unsaved entries call for another save anyway. That save has to
+    /// Appends the receipts, unless dirty entries call for another save anyway. That save has to
     /// decide first whether there is room for appending those entries.
     fn save_receipts(&mut self) -> io::Result<()> {
-        let has_unsaved_entries = self.host.ask(|store, _| store.unsaved.bytes() > 0);
-        if has_unsaved_entries { Ok(()) } else { self.append(None) }
+        let has_dirty_entries = self.host.ask(|store, _| store.dirty.bytes() > 0);
+        if has_dirty_entries { Ok(()) } else { self.append(None) }
     }
 
     /// Writes the whole store into a file with this name, and syncs the file.
@@ -321,7 +321,7 @@ enum RewritePace {
 }
 
 /// The state of the store at the beginning of a save.
-struct UnsavedChanges {
+struct DirtyChanges {
     has_any: bool,
     /// Whether an append is not enough. The journal has no record for an entry that the store has
     /// dropped without a tombstone, and a restore would bring that entry back.
@@ -329,7 +329,7 @@ struct UnsavedChanges {
     /// Whether a restore might have no room for the files after another append. The files still
     /// hold the tombstones that the store has purged, and whose room other entries have taken.
     may_outgrow_quota: bool,
-    /// About what the unsaved entries would add to the journal.
+    /// About what the dirty entries would add to the journal.
     changed_bytes: u64,
     /// About how long a new snapshot would be.
     snapshot_bytes: u64,
@@ -337,20 +337,20 @@ struct UnsavedChanges {
     store_bytes: u64,
 }
 
-impl UnsavedChanges {
+impl DirtyChanges {
     /// Measures the store, and clears the store's note of a lost entry.
     fn take(host: &mut dyn SaverHost) -> Self {
         host.ask(|store, _| {
             // The margin is for the entries that arrive during the append.
             let max_bytes = store.size().max_bytes;
             let safe_bytes = restorable_bytes(max_bytes) - max_bytes / 8;
-            let dropped_bytes = store.unsaved.dropped_bytes();
+            let dropped_bytes = store.dirty.dropped_bytes();
 
             Self {
                 has_any: store.urgency() > Urgency::Never,
-                needs_snapshot: store.unsaved.take_lost_entry(),
+                needs_snapshot: store.dirty.take_lost_entry(),
                 may_outgrow_quota: dropped_bytes > 0 && store.bytes() + dropped_bytes > safe_bytes,
-                changed_bytes: store.unsaved.bytes(),
+                changed_bytes: store.dirty.bytes(),
                 snapshot_bytes: store.disk_bytes(),
                 store_bytes: store.bytes(),
             }

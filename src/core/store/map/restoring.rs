@@ -7,11 +7,11 @@
 
 use super::{Merged, Store};
 use crate::core::store::digest::SHARDS;
+use crate::core::store::dirty::SaveInterval;
 use crate::core::store::entry::Entry;
 use crate::core::store::proof::Checkpoint;
 use crate::core::store::quota::restorable_bytes;
 use crate::core::store::recent_updates::RecentUpdates;
-use crate::core::store::unsaved::SaveInterval;
 use crate::core::store::version::Version;
 
 impl Store {
@@ -19,7 +19,7 @@ impl Store {
     pub(crate) fn restore(&mut self, record: Entry, wall_ms: u64) -> Merged {
         let record = self.note_arrival(record, wall_ms);
         if self.is_due_tombstone(&record, wall_ms) {
-            self.unsaved.note_dropped(&record);
+            self.dirty.note_dropped(&record);
         }
         self.store_if_newer(record, wall_ms, restorable_bytes(self.limits.max_store_bytes))
     }
@@ -93,8 +93,8 @@ impl Store {
     /// Replaces this empty store with one read from disk. Defaults and watchers stay.
     pub(in crate::core) fn adopt(&mut self, mut restored: Self, save_interval: SaveInterval) {
         // A write may come before the saver exists, and must be saved too.
-        restored.unsaved.track(save_interval);
-        restored.unsaved.limit_dropped(restored.limits.max_store_bytes);
+        restored.dirty.track(save_interval);
+        restored.dirty.limit_dropped(restored.limits.max_store_bytes);
 
         // A peer tells its expiry marks only once on a connection.
         restored.proof.marks.merge(&self.proof.marks);

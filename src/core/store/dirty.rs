@@ -1,13 +1,13 @@
 //! Dirty tracking: which entries have changed since they were last written to disk, and how soon
 //! they must be saved.
 //!
-//! Each unsaved entry has a dirty bit, called its *mark*, and so has its shard. The marks cost no
+//! Each dirty entry has a dirty bit, called its *mark*, and so has its shard. The marks cost no
 //! memory however many changes pile up, and a key that changes a thousand times is written once.
 //!
 //! A save walks over the marked entries in short steps, between which the store can be unlocked.
 //! The walk *takes* each entry: it clears the dirty bit before the disk has the entry, so that a
 //! later change sets the bit again, and it sets a second bit, *taken*. If the save fails, the taken
-//! entries are *put back*: marked as unsaved again.
+//! entries are *put back*: marked as dirty again.
 //!
 //! On a shared volume one pod writes the files, and the other pods are *followers*. A follower
 //! makes the same walk but writes nothing. It reads the saving pod's files, and *ticks off* each
@@ -32,8 +32,8 @@ pub(super) const NOT_ON_DISK_BYTES: u64 = 56;
 /// The files may hold purged tombstones up to the quota divided by this.
 const MAX_DROPPED_DIVISOR: u64 = 16;
 
-/// The summary of all unsaved changes. All times are uptimes.
-pub struct Unsaved {
+/// The summary of all dirty changes. All times are uptimes.
+pub struct DirtySet {
     scope: SaveScope,
     interval: SaveInterval,
     urgency: Urgency,
@@ -44,10 +44,10 @@ pub struct Unsaved {
     /// What the entries would count against the quota that the store has dropped, but the files may
     /// still hold. A restore with a longer tombstone TTL needs room for them.
     dropped_bytes: u64,
-    /// About what the unsaved entries will take on disk.
+    /// About what the dirty entries will take on disk.
     bytes: u64,
-    /// For each shard, whether it may hold unsaved entries.
-    marked_shards: [bool; SHARDS],
+    /// For each shard, whether it may hold dirty entries.
+    dirty_shards: [bool; SHARDS],
     uptime_ms: u64,
     /// When the most urgent change is due on disk, among the changes that no save has taken yet.
     due_ms: Option<u64>,
@@ -59,7 +59,7 @@ pub struct Unsaved {
 }
 
 /// A follower's write that need not be saved at once, such as a heartbeat. Its entry is not marked
-/// as unsaved, since a follower expects to find every marked entry on disk at once.
+/// as dirty, since a follower expects to find every marked entry on disk at once.
 struct DeferredWrite {
     item: Item,
     due_ms: u64,
@@ -103,9 +103,9 @@ pub enum SaveScope {
     WatchWritesOf(u32),
 }
 
-/// How far the walk over all unsaved entries has come.
+/// How far the walk over all dirty entries has come.
 #[derive(Default)]
-pub struct UnsavedCursor {
+pub struct DirtyCursor {
     shard: usize,
     /// The place within that shard; `None` until the walk has entered it.
     within: Option<ShardCursor>,
@@ -117,7 +117,7 @@ pub struct UnsavedCursor {
     newest: Option<Version>,
 }
 
-impl Default for Unsaved {
+impl Default for DirtySet {
     fn default() -> Self {
         Self {
             scope: SaveScope::Nothing,
@@ -126,7 +126,7 @@ impl Default for Unsaved {
             has_lost_entry: false,
             dropped_bytes: 0,
             bytes: 0,
-            marked_shards: [false; SHARDS],
+            dirty_shards: [false; SHARDS],
             uptime_ms: 0,
             due_ms: None,
             taken_due_ms: None,
@@ -136,7 +136,7 @@ impl Default for Unsaved {
 }
 
 /// Tracking the store's changes.
-impl Unsaved {
+impl DirtySet {
     /// Marks an entry that is about to replace `old`, if it has to be saved.
     pub(super) fn note_stored(
         &mut self,
@@ -146,7 +146,7 @@ impl Unsaved {
         now_ms: u64,
     ) {
         if self.scope == SaveScope::Nothing {
-            entry.set_unsaved(false);
+            entry.set_dirty(false);
             return;
         }
 
@@ -154,28 +154,28 @@ impl Unsaved {
         let has_merely_expired = old.is_some_and(|old| old.version >= entry.version);
         let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
         let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
-        let calls_for_mark = self.scope.calls_for_mark(entry, urgency);
-        if calls_for_mark {
+        let makes_dirty = self.scope.makes_dirty(entry, urgency);
+        if makes_dirty {
             self.note_change(urgency);
         } else if self.scope.covers(entry) {
             self.defer(entry, now_ms);
         }
 
-        // An expiry needs saving only if the value itself is still unsaved. A value on disk has its
+        // An expiry needs saving only if the value itself is still dirty. A value on disk has its
         // expiry time with it, so a restore turns it into the same tombstone.
-        let is_old_unsaved = old.is_some_and(Entry::is_unsaved);
-        let needs_saving = (calls_for_mark && !has_merely_expired) || is_old_unsaved;
-        entry.set_unsaved(needs_saving);
+        let is_old_dirty = old.is_some_and(Entry::is_dirty);
+        let needs_saving = (makes_dirty && !has_merely_expired) || is_old_dirty;
+        entry.set_dirty(needs_saving);
         if needs_saving {
-            self.marked_shards[shard_of(hash)] = true;
+            self.dirty_shards[shard_of(hash)] = true;
         }
 
         // The new entry inherits the *taken* bit, since the save that has taken the old entry may
         // still fail.
         entry.set_taken(old.is_some_and(Entry::was_taken));
 
-        self.bytes += unsaved_bytes(entry);
-        self.bytes -= old.map_or(0, unsaved_bytes);
+        self.bytes += dirty_bytes(entry);
+        self.bytes -= old.map_or(0, dirty_bytes);
     }
 
     /// Notes that an entry was removed without a tombstone.
@@ -185,17 +185,17 @@ impl Unsaved {
         hid_unexpired_value: bool,
         max_store_bytes: u64,
     ) {
-        self.bytes -= unsaved_bytes(entry);
+        self.bytes -= dirty_bytes(entry);
         self.settle_deferred(entry);
         self.note_dropped(entry);
 
         let restore_could_revive_key = match entry.state() {
             EntryState::Lasting | EntryState::Expiring { .. } => true,
             // If the tombstone never reached the disk, the value that it replaced is still there.
-            EntryState::Deleted | EntryState::Expired { .. } => entry.is_unsaved(),
+            EntryState::Deleted | EntryState::Expired { .. } => entry.is_dirty(),
             // These tombstones replace only values with a TTL, which expire by themselves.
             EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => {
-                hid_unexpired_value && entry.is_unsaved()
+                hid_unexpired_value && entry.is_dirty()
             }
         };
         if restore_could_revive_key {
@@ -266,7 +266,7 @@ impl Unsaved {
 }
 
 /// When to save.
-impl Unsaved {
+impl DirtySet {
     /// Marks all changes from now on.
     pub fn track(&mut self, interval: SaveInterval) {
         self.scope = SaveScope::Everything;
@@ -281,7 +281,7 @@ impl Unsaved {
         self.scope != SaveScope::Nothing
     }
 
-    /// About what the unsaved entries will take on disk.
+    /// About what the dirty entries will take on disk.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -306,8 +306,8 @@ impl Unsaved {
 
     /// For how long the oldest change that is not on disk has been due; 0 if none is.
     pub fn overdue_ms(&self) -> u64 {
-        let marked_due_ms = earlier(self.due_ms, self.taken_due_ms);
-        let due_ms = earlier(marked_due_ms, self.deferred_due_ms());
+        let dirty_due_ms = earlier(self.due_ms, self.taken_due_ms);
+        let due_ms = earlier(dirty_due_ms, self.deferred_due_ms());
         due_ms.map_or(0, |due_ms| self.uptime_ms.saturating_sub(due_ms))
     }
 
@@ -349,10 +349,10 @@ impl Unsaved {
     }
 }
 
-/// The walk that takes the unsaved entries.
-impl Unsaved {
+/// The walk that takes the dirty entries.
+impl DirtySet {
     /// Begins a walk for a save of this urgency, which takes the changes so far.
-    pub(super) fn begin_walk(&mut self, urgency: Urgency) -> UnsavedCursor {
+    pub(super) fn begin_walk(&mut self, urgency: Urgency) -> DirtyCursor {
         self.taken_due_ms = earlier(self.taken_due_ms, self.due_ms.take());
 
         // A save takes only entries that exist. A purge that needs a new snapshot stays urgent.
@@ -361,26 +361,26 @@ impl Unsaved {
             self.note_change(Urgency::Soon);
         }
 
-        UnsavedCursor { urgency, ..UnsavedCursor::default() }
+        DirtyCursor { urgency, ..DirtyCursor::default() }
     }
 
-    /// Takes one step of the walk: visits unsaved entries of one shard and marks them as saved,
+    /// Takes one step of the walk: visits dirty entries of one shard and marks them as saved,
     /// until `visit` returns false. Returns whether another step is needed.
     pub(super) fn take(
         &mut self,
         shards: &mut Shards,
-        cursor: &mut UnsavedCursor,
+        cursor: &mut DirtyCursor,
         visit: &mut dyn FnMut(&Entry) -> bool,
     ) -> bool {
         if cursor.within.is_none() {
-            let marked_shards = &mut self.marked_shards;
-            let Some(shard) = (cursor.shard..SHARDS).find(|&shard| marked_shards[shard]) else {
+            let dirty_shards = &mut self.dirty_shards;
+            let Some(shard) = (cursor.shard..SHARDS).find(|&shard| dirty_shards[shard]) else {
                 return false;
             };
 
             // The shard's mark is cleared on entering, so that a change behind the cursor sets it
             // again.
-            marked_shards[shard] = false;
+            dirty_shards[shard] = false;
             cursor.shard = shard;
             cursor.entered.push(shard);
 
@@ -389,8 +389,8 @@ impl Unsaved {
         }
 
         let within = cursor.within.get_or_insert_default();
-        while let Some(entry) = shards.next_unsaved(cursor.shard, within) {
-            self.set_mark(cursor.shard, entry, false);
+        while let Some(entry) = shards.next_dirty(cursor.shard, within) {
+            self.set_dirty_bit(cursor.shard, entry, false);
             entry.set_taken(true);
             cursor.newest = cursor.newest.max(Some(entry.version));
 
@@ -406,15 +406,15 @@ impl Unsaved {
     }
 
     /// Takes one step of undoing the latest walk, whose save has failed: marks the entries that it
-    /// took from one shard as unsaved again. Returns whether another step is needed.
-    pub(super) fn put_back(&mut self, shards: &mut Shards, cursor: &mut UnsavedCursor) -> bool {
+    /// took from one shard as dirty again. Returns whether another step is needed.
+    pub(super) fn put_back(&mut self, shards: &mut Shards, cursor: &mut DirtyCursor) -> bool {
         self.urgency = self.urgency.max(cursor.urgency);
         let Some(shard) = cursor.entered.pop() else { return false };
 
         // The walk may have ended in the middle of this shard.
-        self.marked_shards[shard] = true;
+        self.dirty_shards[shard] = true;
         for entry in shards.taken(shard) {
-            self.set_mark(shard, entry, true);
+            self.set_dirty_bit(shard, entry, true);
         }
         true
     }
@@ -425,7 +425,7 @@ impl Unsaved {
         &mut self,
         shards: &mut Shards,
         record: &Entry,
-        taken: &UnsavedCursor,
+        taken: &DirtyCursor,
         now_ms: u64,
     ) {
         self.settle_deferred(record);
@@ -436,7 +436,7 @@ impl Unsaved {
         let is_saved = record.version >= entry.version
             || urgency_beside(entry, Some(record), now_ms) < Urgency::Soon;
         if is_saved {
-            self.set_mark(shard_of(hash), entry, false);
+            self.set_dirty_bit(shard_of(hash), entry, false);
         }
 
         // The files never hold the current version of a key that keeps changing. It is enough that
@@ -449,27 +449,27 @@ impl Unsaved {
     /// Clears the marks in a shard that the current [`SaveScope`] does not need, after this pod has
     /// become a follower. Entries in scope that the last save took are marked again, since the pod
     /// that saves from now on may lack them.
-    pub(super) fn narrow_marks(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
+    pub(super) fn narrow_dirty_set(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
         for entry in shards.entries_mut(shard) {
-            let is_open = entry.is_unsaved() || entry.was_taken();
+            let is_open = entry.is_dirty() || entry.was_taken();
             if is_open {
                 let is_in_scope =
-                    self.scope.calls_for_mark(entry, urgency_beside(entry, None, now_ms));
-                self.set_mark(shard, entry, is_in_scope);
+                    self.scope.makes_dirty(entry, urgency_beside(entry, None, now_ms));
+                self.set_dirty_bit(shard, entry, is_in_scope);
             }
         }
     }
 
     /// Sets or clears the dirty bit of a stored entry of this shard.
-    pub(super) fn set_mark(&mut self, shard: usize, entry: &mut Entry, is_unsaved: bool) {
-        self.bytes -= unsaved_bytes(entry);
-        entry.set_unsaved(is_unsaved);
-        self.bytes += unsaved_bytes(entry);
-        self.marked_shards[shard] |= is_unsaved;
+    pub(super) fn set_dirty_bit(&mut self, shard: usize, entry: &mut Entry, is_dirty: bool) {
+        self.bytes -= dirty_bytes(entry);
+        entry.set_dirty(is_dirty);
+        self.bytes += dirty_bytes(entry);
+        self.dirty_shards[shard] |= is_dirty;
     }
 }
 
-impl UnsavedCursor {
+impl DirtyCursor {
     /// Takes one step in checking whether a follower has found all taken entries on disk. Each step
     /// checks one shard, and drops that shard from the walk if none of its entries is still
     /// awaited. Returns the answer, or `None` if another step is needed.
@@ -503,7 +503,7 @@ impl SaveScope {
         }
     }
 
-    fn calls_for_mark(self, entry: &Entry, urgency: Urgency) -> bool {
+    fn makes_dirty(self, entry: &Entry, urgency: Urgency) -> bool {
         self.covers(entry) && (self == Self::Everything || urgency == Urgency::Soon)
     }
 }
@@ -537,7 +537,7 @@ fn is_short_lived(entry: &Entry, old: Option<&Entry>, now_ms: u64) -> bool {
     }
 }
 
-/// The entry's share of [`Unsaved::bytes`].
-fn unsaved_bytes(entry: &Entry) -> u64 {
-    if entry.is_unsaved() { entry.cost() - NOT_ON_DISK_BYTES } else { 0 }
+/// The entry's share of [`DirtySet::bytes`].
+fn dirty_bytes(entry: &Entry) -> u64 {
+    if entry.is_dirty() { entry.cost() - NOT_ON_DISK_BYTES } else { 0 }
 }
