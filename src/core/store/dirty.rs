@@ -11,7 +11,7 @@
 //!
 //! On a shared volume one pod writes the files, and the other pods are *followers*. A follower
 //! makes the same walk but writes nothing. It reads the saving pod's files, and *ticks off* each
-//! taken entry that it finds there, by clearing the *taken* bit.
+//! flushing entry that it finds there, by clearing the *taken* bit.
 
 use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};
@@ -51,8 +51,8 @@ pub struct DirtySet {
     uptime_ms: u64,
     /// When the most urgent change is due on disk, among the changes that no save has taken yet.
     due_ms: Option<u64>,
-    /// When the most urgent of the taken changes is due on disk. A successful save clears this.
-    taken_due_ms: Option<u64>,
+    /// When the most urgent of the flushing changes is due on disk. A successful save clears this.
+    flushing_due_ms: Option<u64>,
     /// The first and the last deferred write that have not been found on disk yet. The saving pod
     /// always saves all the changes that it has, so the writes between these two are not checked.
     deferred: Vec<DeferredWrite>,
@@ -129,7 +129,7 @@ impl Default for DirtySet {
             dirty_shards: [false; SHARDS],
             uptime_ms: 0,
             due_ms: None,
-            taken_due_ms: None,
+            flushing_due_ms: None,
             deferred: Vec::new(),
         }
     }
@@ -172,7 +172,7 @@ impl DirtySet {
 
         // The new entry inherits the *taken* bit, since the save that has taken the old entry may
         // still fail.
-        entry.set_taken(old.is_some_and(Entry::was_taken));
+        entry.set_flushing(old.is_some_and(Entry::is_flushing));
 
         self.bytes += dirty_bytes(entry);
         self.bytes -= old.map_or(0, dirty_bytes);
@@ -306,7 +306,7 @@ impl DirtySet {
 
     /// For how long the oldest change that is not on disk has been due; 0 if none is.
     pub fn overdue_ms(&self) -> u64 {
-        let dirty_due_ms = earlier(self.due_ms, self.taken_due_ms);
+        let dirty_due_ms = earlier(self.due_ms, self.flushing_due_ms);
         let due_ms = earlier(dirty_due_ms, self.deferred_due_ms());
         due_ms.map_or(0, |due_ms| self.uptime_ms.saturating_sub(due_ms))
     }
@@ -318,7 +318,7 @@ impl DirtySet {
 
     /// Notes that this process has saved all the changes that it has taken.
     pub(crate) fn note_saved(&mut self) {
-        self.taken_due_ms = None;
+        self.flushing_due_ms = None;
 
         // A follower that starts to save writes a whole snapshot first, which includes its deferred
         // writes.
@@ -330,7 +330,7 @@ impl DirtySet {
     /// lost entry.
     pub(crate) fn restart_wait(&mut self) {
         self.due_ms = None;
-        self.taken_due_ms = None;
+        self.flushing_due_ms = None;
         self.has_lost_entry = false;
         self.urgency = Urgency::Never;
         if self.bytes > 0 {
@@ -353,7 +353,7 @@ impl DirtySet {
 impl DirtySet {
     /// Begins a walk for a save of this urgency, which takes the changes so far.
     pub(super) fn begin_walk(&mut self, urgency: Urgency) -> DirtyCursor {
-        self.taken_due_ms = earlier(self.taken_due_ms, self.due_ms.take());
+        self.flushing_due_ms = earlier(self.flushing_due_ms, self.due_ms.take());
 
         // A save takes only entries that exist. A purge that needs a new snapshot stays urgent.
         self.urgency = Urgency::Never;
@@ -385,13 +385,13 @@ impl DirtySet {
             cursor.entered.push(shard);
 
             // The entries that an earlier walk took are on the disk by now, or were put back.
-            shards.taken(shard).for_each(|entry| entry.set_taken(false));
+            shards.taken(shard).for_each(|entry| entry.set_flushing(false));
         }
 
         let within = cursor.within.get_or_insert_default();
         while let Some(entry) = shards.next_dirty(cursor.shard, within) {
             self.set_dirty_bit(cursor.shard, entry, false);
-            entry.set_taken(true);
+            entry.set_flushing(true);
             cursor.newest = cursor.newest.max(Some(entry.version));
 
             let wants_more = visit(entry);
@@ -407,7 +407,7 @@ impl DirtySet {
 
     /// Takes one step of undoing the latest walk, whose save has failed: marks the entries that it
     /// took from one shard as dirty again. Returns whether another step is needed.
-    pub(super) fn put_back(&mut self, shards: &mut Shards, cursor: &mut DirtyCursor) -> bool {
+    pub(super) fn abort_flush(&mut self, shards: &mut Shards, cursor: &mut DirtyCursor) -> bool {
         self.urgency = self.urgency.max(cursor.urgency);
         let Some(shard) = cursor.entered.pop() else { return false };
 
@@ -421,7 +421,7 @@ impl DirtySet {
 
     /// Notes that a follower has found this record in the saving pod's files, so that it can stop
     /// waiting for the key's entry. The walk `taken` must have ended.
-    pub(super) fn tick_off(
+    pub(super) fn confirm_flushed(
         &mut self,
         shards: &mut Shards,
         record: &Entry,
@@ -442,7 +442,7 @@ impl DirtySet {
         // The files never hold the current version of a key that keeps changing. It is enough that
         // they hold a version at least as new as every entry that the walk took.
         if is_saved || Some(record.version) >= taken.newest {
-            entry.set_taken(false);
+            entry.set_flushing(false);
         }
     }
 
@@ -451,7 +451,7 @@ impl DirtySet {
     /// that saves from now on may lack them.
     pub(super) fn narrow_dirty_set(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
         for entry in shards.entries_mut(shard) {
-            let is_open = entry.is_dirty() || entry.was_taken();
+            let is_open = entry.is_dirty() || entry.is_flushing();
             if is_open {
                 let is_in_scope =
                     self.scope.makes_dirty(entry, urgency_beside(entry, None, now_ms));
@@ -470,12 +470,12 @@ impl DirtySet {
 }
 
 impl DirtyCursor {
-    /// Takes one step in checking whether a follower has found all taken entries on disk. Each step
+    /// Takes one step in checking whether a follower has found all flushing entries on disk. Each step
     /// checks one shard, and drops that shard from the walk if none of its entries is still
     /// awaited. Returns the answer, or `None` if another step is needed.
-    pub(super) fn is_all_ticked_off(&mut self, shards: &Shards) -> Option<bool> {
+    pub(super) fn is_all_flushed(&mut self, shards: &Shards) -> Option<bool> {
         let Some(&shard) = self.entered.last() else { return Some(true) };
-        if shards.entries(shard).any(Entry::was_taken) {
+        if shards.entries(shard).any(Entry::is_flushing) {
             return Some(false);
         }
 

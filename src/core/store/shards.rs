@@ -149,7 +149,7 @@ impl Shards {
 
     /// The entries that the last save took from a shard.
     pub fn taken(&mut self, shard: usize) -> impl Iterator<Item = &mut Entry> {
-        self.entries_mut(shard).filter(|entry| entry.was_taken())
+        self.entries_mut(shard).filter(|entry| entry.is_flushing())
     }
 
     /// A shard's next entry that is marked as dirty. If the table was rebuilt, the walk starts

@@ -91,11 +91,11 @@ mutation "a clock that is set back makes writes older than the last exchange" sr
     'self.last = self.last.max(time_at(ms));' \
     'let _ = ms;' --test core_tests isolation::
 journal "a purged entry stays on disk" store/dirty.rs 'if restore_could_revive_key' 'if false'
-journal "a failed save forgets a value that expired meanwhile" store/dirty.rs 'old.is_some_and(Entry::was_taken)' 'false'
-journal "a failed save repeats what is saved" store/dirty.rs '|entry| entry.set_taken(false)' '|entry| entry.set_taken(true)'
+journal "a failed save forgets a value that expired meanwhile" store/dirty.rs 'old.is_some_and(Entry::is_flushing)' 'false'
+journal "a failed save repeats what is saved" store/dirty.rs '|entry| entry.set_flushing(false)' '|entry| entry.set_flushing(true)'
 journal "a follower forgets its renewals" store/dirty.rs 'self.defer(entry, now_ms);' ''
 journal "a follower never finds its renewals" store/dirty.rs 'self.settle_deferred(record);' ''
-journal "a change is not overdue while a save hangs" store/dirty.rs 'earlier(self.due_ms, self.taken_due_ms);' 'self.due_ms;'
+journal "a change is not overdue while a save hangs" store/dirty.rs 'earlier(self.due_ms, self.flushing_due_ms);' 'self.due_ms;'
 mutation "the clock starts behind its snapshot" src/core/store/map/restoring.rs \
     'observe(newest, writer_clock_ms)' 'observe(newest, writer_clock_ms.min(0))' --test core_tests snapshot::a_clock
 mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/peer_clocks.rs \

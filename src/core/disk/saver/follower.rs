@@ -68,7 +68,7 @@ impl Follower {
     /// saves the earlier changes that were not marked.
     pub fn end(self, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, _| store.dirty.set_scope(SaveScope::Everything));
-        host.put_back(self.taken.unwrap_or_default());
+        host.abort_flush(self.taken.unwrap_or_default());
     }
 
     pub fn look(
@@ -84,7 +84,7 @@ impl Follower {
         }
 
         let mut taken = self.taken.take().unwrap_or_else(|| host.take_all());
-        let mut is_saved = is_all_ticked_off(&mut taken, host);
+        let mut is_saved = is_all_flushed(&mut taken, host);
         for name in PLACES {
             if is_saved && !is_deferred_write_due(now_ms, host) {
                 break;
@@ -92,7 +92,7 @@ impl Follower {
             // An error is ignored. The writes are then not found, so the follower will save them
             // itself in time.
             let _ = self.read_additions(name, cluster, &taken, volume, host);
-            is_saved = is_all_ticked_off(&mut taken, host);
+            is_saved = is_all_flushed(&mut taken, host);
         }
 
         if !is_saved {
@@ -172,11 +172,11 @@ impl Follower {
             volume.sync_folder()?;
         }
 
-        let tick_off = &mut only_records(|record| {
-            host.with_store(&mut |store, wall_ms| store.tick_off(record, taken, wall_ms));
+        let confirm_flushed = &mut only_records(|record| {
+            host.with_store(&mut |store, wall_ms| store.confirm_flushed(record, taken, wall_ms));
         });
-        let pair = known.and_then(|known| known.read_on(volume, tick_off)).or_else(|| {
-            let (pair, _) = FilePair::read(volume, name, cluster, tick_off).ok()??;
+        let pair = known.and_then(|known| known.read_on(volume, confirm_flushed)).or_else(|| {
+            let (pair, _) = FilePair::read(volume, name, cluster, confirm_flushed).ok()??;
             Some(pair)
         });
         self.read.extend(pair);
@@ -193,9 +193,9 @@ fn is_deferred_write_due(uptime_ms: u64, host: &mut dyn SaverHost) -> bool {
     due_ms.is_some_and(|due_ms| due_ms <= uptime_ms)
 }
 
-fn is_all_ticked_off(taken: &mut DirtyCursor, host: &mut dyn SaverHost) -> bool {
+fn is_all_flushed(taken: &mut DirtyCursor, host: &mut dyn SaverHost) -> bool {
     loop {
-        if let Some(answer) = host.ask(|store, _| store.is_all_ticked_off(taken)) {
+        if let Some(answer) = host.ask(|store, _| store.is_all_flushed(taken)) {
             return answer;
         }
     }

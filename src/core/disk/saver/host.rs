@@ -30,13 +30,13 @@ impl dyn SaverHost + '_ {
     /// a time.
     pub(super) fn take_all(&mut self) -> DirtyCursor {
         let mut taken = self.ask(|store, _| store.begin_saving());
-        while self.ask(|store, _| store.take_dirty(&mut taken, &mut |_| true)) {}
+        while self.ask(|store, _| store.flush_dirty(&mut taken, &mut |_| true)) {}
         taken
     }
 
     /// Marks the entries that a failed save has taken as dirty again, shard by shard.
-    pub(super) fn put_back(&mut self, mut taken: DirtyCursor) {
-        while self.ask(|store, _| store.put_back(&mut taken)) {}
+    pub(super) fn abort_flush(&mut self, mut taken: DirtyCursor) {
+        while self.ask(|store, _| store.abort_flush(&mut taken)) {}
     }
 }
 

@@ -137,7 +137,7 @@ impl OwnFiles {
         let mut save = OpenSave::begin(host);
 
         self.write_save(&mut save, file, volume, host, snapshot).inspect_err(|_| {
-            host.put_back(save.cursor);
+            host.abort_flush(save.cursor);
 
             // The next append would cut the torn batch off too, but its room may be needed sooner.
             self.pair.undo_append(file);
@@ -187,7 +187,7 @@ fn write_records(
         let step_start = batch.len();
         let mut step_records = 0;
         host.with_store(&mut |store, _| {
-            has_more = store.take_dirty(cursor, &mut |entry| {
+            has_more = store.flush_dirty(cursor, &mut |entry| {
                 write_record(batch, entry);
                 step_records += 1;
 

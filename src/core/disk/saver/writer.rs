@@ -145,7 +145,7 @@ impl<'a> FileWriter<'a> {
         let temporary = format!(".tmp-{node:08x}");
         let written = self.write_snapshot(&temporary, place, pace);
         let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
-            self.host.put_back(taken);
+            self.host.abort_flush(taken);
         })?;
 
         // The old files lack what only the new snapshot has, so nothing may be appended to them.

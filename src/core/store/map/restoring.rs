@@ -53,7 +53,7 @@ impl Store {
             return;
         };
         if let Some(is_deleted) = decide(entry.version) {
-            entry.set_taken(is_deleted && !entry.is_tombstone());
+            entry.set_flushing(is_deleted && !entry.is_tombstone());
         }
     }
 
@@ -71,7 +71,7 @@ impl Store {
     /// Takes the marks of [`Store::mark_deleted`] off.
     pub(crate) fn unmark_deleted(&mut self) {
         for shard in 0..SHARDS {
-            self.shards.taken(shard).for_each(|entry| entry.set_taken(false));
+            self.shards.taken(shard).for_each(|entry| entry.set_flushing(false));
         }
     }
 
