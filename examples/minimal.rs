@@ -447,7 +447,7 @@ impl Node {
 
         let previous = previous.map(|exchange| exchange.summary());
         params.protocol_version = previous.map_or(1, |summary| summary.next_protocol_version);
-        params.marks_told = previous.and_then(|summary| summary.marks_told);
+        params.watermarks_told = previous.and_then(|summary| summary.watermarks_told);
         Exchange::initiate(params, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
     }
 

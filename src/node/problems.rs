@@ -466,14 +466,14 @@ mod tests {
     }
 
     #[test]
-    fn an_expiry_mark_ahead_of_the_clock_is_noted_unless_no_ttl_reaches_it() {
+    fn an_expiry_watermark_ahead_of_the_clock_is_noted_unless_no_ttl_reaches_it() {
         const DAY_MS: u64 = 86_400_000;
         let node = lone_pod();
 
-        node.store().proof.marks.raise(wall_ms() + 5_000 * DAY_MS);
+        node.store().proof.watermarks.raise(wall_ms() + 5_000 * DAY_MS);
         assert_eq!(problems(&node).text(), "");
 
-        node.store().proof.marks.raise(wall_ms() + 30 * DAY_MS);
+        node.store().proof.watermarks.raise(wall_ms() + 30 * DAY_MS);
         let text = problems(&node).text();
         assert!(text.starts_with("# clock_offset: ") && text.contains("within 30 days"), "{text}");
     }

@@ -100,8 +100,8 @@ pub struct Outbound {
     /// The wire version in which the next exchange begins.
     pub version: u64,
     pub push: PushSupport,
-    /// See [`Summary::marks_told`](crate::core::exchange::Summary).
-    pub marks_told: Option<u64>,
+    /// See [`Summary::watermarks_told`](crate::core::exchange::Summary).
+    pub watermarks_told: Option<u64>,
     /// See [`KnownToHave`](crate::core::store::KnownToHave).
     pub pushed_revision: u64,
     /// Whether the segment size is limited, because the path seems to drop large packets.
@@ -116,7 +116,7 @@ impl Outbound {
             connection,
             version: *WIRE_VERSIONS.start(),
             push: PushSupport::Offered,
-            marks_told: None,
+            watermarks_told: None,
             pushed_revision: 0,
             has_small_packets,
             full_since: None,

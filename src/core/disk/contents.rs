@@ -106,15 +106,15 @@ pub(super) fn read_messages(
     input: &mut dyn BufRead,
     visit: Visitor<'_>,
 ) -> Result<Ending, Rejection> {
-    let mut is_next_line_marked = false;
+    let mut next_line_has_watermarks = false;
     loop {
-        let is_marked = std::mem::take(&mut is_next_line_marked);
+        let has_watermarks = std::mem::take(&mut next_line_has_watermarks);
 
         match Message::read(input) {
             Ok(Message::Record(entry)) => visit(Part::Record(entry))?,
-            Ok(Message::Seen(seen)) if seen.is_empty() => is_next_line_marked = true,
+            Ok(Message::Seen(seen)) if seen.is_empty() => next_line_has_watermarks = true,
             Ok(Message::Seen(seen)) => {
-                let items = seen.into_iter().map(|item| VectorItem::new(item, is_marked));
+                let items = seen.into_iter().map(|item| VectorItem::new(item, has_watermarks));
                 visit(Part::Seen(items.collect()))?;
             }
             Ok(Message::End) => return Ok(Ending::EmptyLine),

@@ -3,7 +3,7 @@
 //! had. That is the same evidence of deletions that peers give each other.
 
 use super::contents::Part;
-use crate::core::store::{ExpiryMarks, NodeRevision, Proof, SeenVersions, VectorItem};
+use crate::core::store::{ExpiryWatermarks, NodeRevision, Proof, SeenVersions, VectorItem};
 
 /// The history of the store that has written some files, up to their end or their first gap.
 #[derive(Default)]
@@ -32,7 +32,7 @@ impl History {
             Part::Progress(progress) => {
                 self.writers = progress.writers();
                 self.clock_ms = progress.clock_ms;
-                self.proof.restore_marks(progress.marks.as_ref());
+                self.proof.restore_watermarks(progress.watermarks.as_ref());
                 self.proof.checkpoints.resume(progress.revision, &progress.checkpoints);
                 progress.receipts.iter().for_each(|&receipt| self.proof.receipts.record(receipt));
             }
@@ -50,8 +50,8 @@ impl History {
         self.proof.version_vector.all().collect()
     }
 
-    pub fn marks(&self) -> &ExpiryMarks {
-        &self.proof.marks
+    pub fn watermarks(&self) -> &ExpiryWatermarks {
+        &self.proof.watermarks
     }
 
     /// Which entries of these files a store has had, if it has `seen` these revisions.

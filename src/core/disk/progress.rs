@@ -8,8 +8,8 @@
 
 use crate::core::gossip::MAX_FORMER_IDS;
 use crate::core::store::{
-    Checkpoint, ExpiryMarks, MAX_CHECKPOINTS, NodeRevision, Receipt, Store, UNREACHABLE_REVISION,
-    Version, parse_hex,
+    Checkpoint, ExpiryWatermarks, MAX_CHECKPOINTS, NodeRevision, Receipt, Store,
+    UNREACHABLE_REVISION, Version, parse_hex,
 };
 
 const NODE_DIGITS: usize = 8;
@@ -17,8 +17,8 @@ const TIME_DIGITS: usize = 12;
 
 const OUT_OF_TOUCH: &str = "out-of-touch";
 
-/// Stands for the expiry marks of a store in which nothing has expired yet.
-const NO_MARK_MS: u64 = 0;
+/// Stands for the expiry watermarks of a store in which nothing has expired yet.
+const NO_WATERMARK_MS: u64 = 0;
 
 /// The state of the process that wrote a snapshot, or one save in a journal.
 #[derive(Default)]
@@ -40,9 +40,9 @@ pub(super) struct Progress {
     pub checkpoints: Vec<Checkpoint>,
     /// Only a journal has them, since release 0.2.0 would reject a snapshot with receipts.
     pub receipts: Vec<Receipt>,
-    /// The writer's expiry marks; `None` if an older release has appended this save. A snapshot has
+    /// The writer's expiry watermarks; `None` if an older release has appended this save. A snapshot has
     /// no line for marks, and so holds no marked evidence that would need them.
-    pub marks: Option<ExpiryMarks>,
+    pub watermarks: Option<ExpiryWatermarks>,
 }
 
 impl Progress {
@@ -92,14 +92,14 @@ impl Progress {
                 self.node = parse_node(node)?;
                 self.purged_until_ms = parse_hex(purged_until, TIME_DIGITS)?;
             }
-            "receipt" => self.receipts.push(parse_receipt(arguments, self.marks.is_some())?),
+            "receipt" => self.receipts.push(parse_receipt(arguments, self.watermarks.is_some())?),
             _ => self.apply_line(verb, arguments)?,
         }
 
         if verb == "revision" && self.revision == UNREACHABLE_REVISION {
-            let marks = self.marks.get_or_insert_default();
-            if self.clock_ms != NO_MARK_MS {
-                marks.raise(self.clock_ms);
+            let watermarks = self.watermarks.get_or_insert_default();
+            if self.clock_ms != NO_WATERMARK_MS {
+                watermarks.raise(self.clock_ms);
             }
         }
         Some(())
@@ -139,23 +139,23 @@ pub(super) fn checkpoint_lines(store: &Store) -> String {
     text
 }
 
-/// The lines with the store's expiry marks and with these receipts. They precede the `revision`
-/// line. The receipts that follow the marks are the marked ones.
+/// The lines with the store's expiry watermarks and with these receipts. They precede the `revision`
+/// line. The receipts that follow the watermarks are the marked ones.
 ///
 /// Older releases take an unknown line for damage, but heed only the last `revision` line. So each
 /// mark is the time of an earlier `revision` line, with a revision that no process reaches.
 pub(super) fn evidence_lines(store: &Store, receipts: &[Receipt]) -> String {
-    let marks_ms = match store.proof.marks.all() {
-        [] => &[NO_MARK_MS],
-        marks_ms => marks_ms,
+    let watermarks_ms = match store.proof.watermarks.all() {
+        [] => &[NO_WATERMARK_MS],
+        watermarks_ms => watermarks_ms,
     };
 
     let mut text = String::new();
-    text.extend(receipts.iter().filter(|receipt| !receipt.is_marked).map(receipt_line));
-    for mark_ms in marks_ms {
-        text += &format!("revision {UNREACHABLE_REVISION} {mark_ms:012x}\n");
+    text.extend(receipts.iter().filter(|receipt| !receipt.has_watermarks).map(receipt_line));
+    for watermark_ms in watermarks_ms {
+        text += &format!("revision {UNREACHABLE_REVISION} {watermark_ms:012x}\n");
     }
-    text.extend(receipts.iter().filter(|receipt| receipt.is_marked).map(receipt_line));
+    text.extend(receipts.iter().filter(|receipt| receipt.has_watermarks).map(receipt_line));
     text
 }
 
@@ -165,14 +165,14 @@ fn receipt_line(receipt: &Receipt) -> String {
 }
 
 /// Parses `NODE:REVISION VERSION`.
-fn parse_receipt(arguments: &str, is_marked: bool) -> Option<Receipt> {
+fn parse_receipt(arguments: &str, has_watermarks: bool) -> Option<Receipt> {
     let (node_and_revision, oldest_since) = arguments.split_once(' ')?;
     let (node, revision) = node_and_revision.split_once(':')?;
     Some(Receipt {
         node: parse_node(node)?,
         revision: parse_number(revision)?,
         oldest_since: parse_optional_version(oldest_since)?,
-        is_marked,
+        has_watermarks,
     })
 }
 

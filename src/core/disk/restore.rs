@@ -206,7 +206,11 @@ fn drop_deleted_keys(
                 volume,
                 cluster,
                 &mut only_records(|record| {
-                    if had.proves_deletion(record, history.marks(), Some(witness_history.marks())) {
+                    if had.proves_deletion(
+                        record,
+                        history.watermarks(),
+                        Some(witness_history.watermarks()),
+                    ) {
                         let this_version = |stored| (stored == record.version).then_some(true);
                         with_store(&mut |store| store.mark_deleted(record, this_version));
                     }
@@ -319,7 +323,7 @@ impl Loader {
         // Entries expire by the writer's clock here. Our own may show 1970, and would bring back
         // every expired value in the journal.
         store.replay_purges(progress.purged_until_ms, progress.was_out_of_touch);
-        store.proof.restore_marks(progress.marks.as_ref());
+        store.proof.restore_watermarks(progress.watermarks.as_ref());
         self.clock_ms = self.clock_ms.max(progress.clock_ms);
 
         if self.reading == Reading::LaterFiles {

@@ -7,7 +7,7 @@
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
 use super::progress::{Progress, checkpoint_lines, mark_revision, parse_node};
 use crate::core::store::{
-    Bucket, ExpiryMarks, NodeRevision, SHARD_DEPTH, ShardCursor, Store, VectorItem, parse_hex,
+    Bucket, ExpiryWatermarks, NodeRevision, SHARD_DEPTH, ShardCursor, Store, VectorItem, parse_hex,
 };
 use crate::core::wire::{write_record, write_seen};
 use siphasher::sip::SipHasher13;
@@ -165,10 +165,10 @@ impl SnapshotWriter {
     }
 }
 
-/// The version vector as a snapshot holds it. The snapshot has no line for expiry marks, so the
+/// The version vector as a snapshot holds it. The snapshot has no line for expiry watermarks, so the
 /// first save in the journal repeats the items that are marked.
 pub(super) fn vector_in_snapshot(store: &Store) -> Vec<VectorItem> {
-    store.vector_including_self().into_iter().map(VectorItem::unmarked).collect()
+    store.vector_including_self().into_iter().map(VectorItem::without_watermarks).collect()
 }
 
 /// Whether a file that begins with these bytes is meant as a snapshot, in whichever format.
@@ -228,7 +228,7 @@ fn read_header(input: &mut dyn BufRead, cluster: Option<&str>) -> Result<u32, Re
 /// Reads the trailer up to and including the word `end`.
 fn read_progress(input: &mut dyn BufRead, node: u32) -> Option<Progress> {
     let mut progress =
-        Progress { node, marks: Some(ExpiryMarks::default()), ..Progress::default() };
+        Progress { node, watermarks: Some(ExpiryWatermarks::default()), ..Progress::default() };
     loop {
         let verb = read_word(input).ok()?;
         if verb == "end" {

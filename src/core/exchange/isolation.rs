@@ -3,13 +3,13 @@
 //!
 //! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
 //! tombstones of keys which it still holds. The node then sends `cut`. The peer answers with its
-//! evidence: its version vector in `seen` lines, and its expiry marks. From those, [`SeenVersions`] tells
+//! evidence: its version vector in `seen` lines, and its expiry watermarks. From those, [`SeenVersions`] tells
 //! which of the values that the peer lacks were deleted.
 
 use super::params::{ExchangeParams, Role};
 use super::turn::Turn;
 use crate::core::store::{
-    Entry, ExpiryMarks, MAX_RECEIPTS, MAX_VECTOR_ITEMS, SeenVersions, Store, VectorItem,
+    Entry, ExpiryWatermarks, MAX_RECEIPTS, MAX_VECTOR_ITEMS, SeenVersions, Store, VectorItem,
 };
 use crate::core::wire::{Dialect, Message, write_seen};
 
@@ -24,7 +24,7 @@ pub(super) struct Evidence {
     /// The other processes that a trusted peer has seen.
     about_others: Vec<VectorItem>,
     /// `None` unless the peer has said `?marks` in this exchange, which older releases never do.
-    peer_marks: Option<ExpiryMarks>,
+    peer_watermarks: Option<ExpiryWatermarks>,
 }
 
 pub(super) fn say_if_isolated(params: &ExchangeParams, store: &Store, turn: &mut Turn) {
@@ -82,8 +82,8 @@ impl Evidence {
         }
     }
 
-    pub fn hear_marks(&mut self, marks: &ExpiryMarks) {
-        self.peer_marks.get_or_insert_default().merge(marks);
+    pub fn hear_watermarks(&mut self, watermarks: &ExpiryWatermarks) {
+        self.peer_watermarks.get_or_insert_default().merge(watermarks);
     }
 
     /// The other processes that a trusted peer has seen.
@@ -107,7 +107,7 @@ impl Evidence {
         let had = SeenVersions::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
             last_revision_of(params, store, node)
         });
-        had.proves_deletion(entry, &proof.marks, self.peer_marks.as_ref())
+        had.proves_deletion(entry, &proof.watermarks, self.peer_watermarks.as_ref())
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
                 "it may never have had it"
             );
 
-            evidence.about_us.push(VectorItem { node: 1, revision, is_marked: false });
+            evidence.about_us.push(VectorItem { node: 1, revision, has_watermarks: false });
             assert_eq!(evidence.was_deleted_at_peer(&params, &store, entry), is_isolated);
         }
     }

@@ -78,7 +78,7 @@ pub(super) fn pack_updates(
         later_bytes -= announcement_bytes(entry);
 
         // An isolated node's entries may have been deleted elsewhere, so they are compared first.
-        let may_send_whole = !params.is_isolated && !store.proof.marks.must_precede(entry);
+        let may_send_whole = !params.is_isolated && !store.proof.watermarks.must_precede(entry);
         if may_send_whole && try_pack_whole(packet, entry, later_bytes, dialect) {
             packed.whole += 1;
         } else if packet.len() + announcement_bytes(entry) < ONE_PACKET_BYTES {

@@ -34,8 +34,8 @@ pub struct ExchangeParams {
     /// Whether the node only visits the group, and so holds nothing for its peers.
     pub is_guest: bool,
     pub push: PushSupport,
-    /// [`Summary::marks_told`](super::Summary) of the previous exchange on the connection.
-    pub marks_told: Option<u64>,
+    /// [`Summary::watermarks_told`](super::Summary) of the previous exchange on the connection.
+    pub watermarks_told: Option<u64>,
 
     // What only an initiator knows: see `GossipState::prepare_call`.
     /// A responder trusts nobody, whatever this says.

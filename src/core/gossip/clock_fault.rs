@@ -51,7 +51,8 @@ impl ClockFault {
             return Some(Self::OwnVersions { ahead_ms });
         }
 
-        let ahead_ms = store.proof.marks.latest_within_reach_ms(wall_ms)?.saturating_sub(wall_ms);
+        let ahead_ms =
+            store.proof.watermarks.latest_within_reach_ms(wall_ms)?.saturating_sub(wall_ms);
         (ahead_ms >= CLOCK_WARNING_MS).then_some(Self::EarlyExpiry { ahead_ms })
     }
 }

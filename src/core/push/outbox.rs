@@ -378,7 +378,7 @@ impl Cursor {
         let updates = &store.recent_updates;
         for (index, update) in updates.to_pass_on(self.sent, self.branch.level) {
             let Some(entry) = store.entry_stored_by(update) else { continue };
-            if entry.size() > MAX_PUSH_RECORD_BYTES || store.proof.marks.must_precede(entry) {
+            if entry.size() > MAX_PUSH_RECORD_BYTES || store.proof.watermarks.must_precede(entry) {
                 self.ask_for_repair();
                 continue;
             }

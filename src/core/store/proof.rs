@@ -6,7 +6,7 @@
 
 use super::dirty::Urgency;
 use super::entry::Entry;
-use super::expiry_marks::ExpiryMarks;
+use super::expiry_watermarks::ExpiryWatermarks;
 use super::version::Version;
 
 /// The most processes remembered.
@@ -39,7 +39,7 @@ pub struct Proof {
     /// Which peers have had our entries.
     pub receipts: Receipts,
     /// Which values a clock may have removed, here or in a store whose evidence we have adopted.
-    pub marks: ExpiryMarks,
+    pub watermarks: ExpiryWatermarks,
 }
 
 /// A process id, and a revision of that process's store.
@@ -54,22 +54,22 @@ pub struct NodeRevision {
 pub struct VectorItem {
     pub node: u32,
     pub revision: u64,
-    /// Whether the expiry marks of that process, and of all who passed the item on, came with it.
+    /// Whether the expiry watermarks of that process, and of all who passed the item on, came with it.
     /// Only then does the item prove anything about values with a TTL.
-    pub is_marked: bool,
+    pub has_watermarks: bool,
 }
 
 impl VectorItem {
-    pub fn new(process: NodeRevision, is_marked: bool) -> Self {
-        Self { node: process.node, revision: process.revision, is_marked }
+    pub fn new(process: NodeRevision, has_watermarks: bool) -> Self {
+        Self { node: process.node, revision: process.revision, has_watermarks }
     }
 
     pub fn process(self) -> NodeRevision {
         NodeRevision { node: self.node, revision: self.revision }
     }
 
-    pub fn unmarked(self) -> Self {
-        Self { is_marked: false, ..self }
+    pub fn without_watermarks(self) -> Self {
+        Self { has_watermarks: false, ..self }
     }
 }
 
@@ -98,7 +98,7 @@ impl Proof {
         let revision = if was_reverted { UNREACHABLE_REVISION } else { revision };
 
         let oldest_since = checkpoint.oldest_since;
-        self.receipts.record(Receipt { node, revision, oldest_since, is_marked: true });
+        self.receipts.record(Receipt { node, revision, oldest_since, has_watermarks: true });
     }
 
     /// Records that we have given a peer a receipt: we had all of its entries at our `revision`.
@@ -125,16 +125,16 @@ impl Proof {
         self.vector_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
     }
 
-    /// Takes in the expiry marks of one save in a file. A save without marks is that of an older
+    /// Takes in the expiry watermarks of one save in a file. A save without watermarks is that of an older
     /// release, whose clock may have removed any value that the evidence so far speaks of.
-    pub fn restore_marks(&mut self, saved: Option<&ExpiryMarks>) {
-        if let Some(marks) = saved {
-            self.marks.merge(marks);
+    pub fn restore_watermarks(&mut self, saved: Option<&ExpiryWatermarks>) {
+        if let Some(watermarks) = saved {
+            self.watermarks.merge(watermarks);
             return;
         }
 
-        self.version_vector.seen.iter_mut().for_each(|seen| seen.item.is_marked = false);
-        self.receipts.receipts.iter_mut().for_each(|receipt| receipt.is_marked = false);
+        self.version_vector.seen.iter_mut().for_each(|seen| seen.item.has_watermarks = false);
+        self.receipts.receipts.iter_mut().for_each(|receipt| receipt.has_watermarks = false);
     }
 
     /// How soon the changes to the version vector and the receipts should be on disk.
@@ -206,7 +206,7 @@ impl VersionVector {
 
     /// Adopts the list of a peer whose entries we now hold in full. Evicts none of our own.
     pub fn inherit(&mut self, inherited: &[VectorItem]) {
-        let strength = |item: VectorItem| (item.revision, item.is_marked);
+        let strength = |item: VectorItem| (item.revision, item.has_watermarks);
         let eviction_index = self.seen.len().max(EVICTION_INDEX);
 
         for &item in inherited {
@@ -377,8 +377,8 @@ pub struct Receipt {
     pub revision: u64,
     /// The oldest version that we have stored since. Only older entries are certain to be covered.
     pub oldest_since: Option<Version>,
-    /// Whether the process that was given the receipt kept expiry marks, as older releases do not.
-    pub is_marked: bool,
+    /// Whether the process that was given the receipt kept expiry watermarks, as older releases do not.
+    pub has_watermarks: bool,
 }
 
 impl Receipt {
@@ -462,7 +462,7 @@ mod tests {
     const FLOOD_SIZE: u32 = 2 * MAX_VECTOR_ITEMS as u32;
 
     fn at(node: u32, revision: u64) -> VectorItem {
-        VectorItem { node, revision, is_marked: true }
+        VectorItem { node, revision, has_watermarks: true }
     }
 
     impl Checkpoints {

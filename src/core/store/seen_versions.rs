@@ -6,7 +6,7 @@
 //! the merging of another pod's files all decide here.
 
 use super::entry::Entry;
-use super::expiry_marks::ExpiryMarks;
+use super::expiry_watermarks::ExpiryWatermarks;
 use super::proof::{Checkpoints, Receipts, VectorItem};
 use super::version::Version;
 
@@ -14,8 +14,8 @@ use super::version::Version;
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct SeenVersions {
     by_any_evidence: Versions,
-    /// By the evidence that came with expiry marks, which older releases do not keep.
-    by_marked_evidence: Versions,
+    /// By the evidence that came with expiry watermarks, which older releases do not keep.
+    by_watermarked_evidence: Versions,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
@@ -40,23 +40,23 @@ impl SeenVersions {
             // Beyond its last saved revision, a former process has counted other changes.
             let revision = last_revision_of(item.node).map(|last| item.revision.min(last));
             if let Some(checkpoint) = revision.and_then(|revision| checkpoints.at(revision)) {
-                versions.add(checkpoint.oldest_since, item.is_marked);
+                versions.add(checkpoint.oldest_since, item.has_watermarks);
             }
 
             if let Some(receipt) = receipts.implied_by(item.process()) {
-                versions.add(receipt.oldest_since, item.is_marked && receipt.is_marked);
+                versions.add(receipt.oldest_since, item.has_watermarks && receipt.has_watermarks);
             }
         }
         versions
     }
 
     /// Adds the entries that existed at a checkpoint or a receipt with this `oldest_since`.
-    fn add(&mut self, oldest_since: Option<Version>, is_marked: bool) {
+    fn add(&mut self, oldest_since: Option<Version>, has_watermarks: bool) {
         let versions = oldest_since.map_or(Versions::All, Versions::OlderThan);
 
         self.by_any_evidence = self.by_any_evidence.max(versions);
-        if is_marked {
-            self.by_marked_evidence = self.by_marked_evidence.max(versions);
+        if has_watermarks {
+            self.by_watermarked_evidence = self.by_watermarked_evidence.max(versions);
         }
     }
 
@@ -66,23 +66,23 @@ impl SeenVersions {
     }
 
     /// Whether the reporter can lack the holder's entry only because of a later write or deletion.
-    /// A reporter of an older release has no marks.
+    /// A reporter of an older release has no watermarks.
     pub fn proves_deletion(
         self,
         entry: &Entry,
-        holder_marks: &ExpiryMarks,
-        reporter_marks: Option<&ExpiryMarks>,
+        holder_watermarks: &ExpiryWatermarks,
+        reporter_watermarks: Option<&ExpiryWatermarks>,
     ) -> bool {
         let Some(expires_ms) = entry.value_expires_ms() else {
             return self.includes(entry.version);
         };
 
-        // The holder's marks count too. A holder that had expired the value may have been given a
+        // The holder's watermarks count too. A holder that had expired the value may have been given a
         // receipt without it, and then have restored the value from its files.
-        let may_have_expired = reporter_marks
-            .is_none_or(|marks| marks.may_have_removed(expires_ms))
-            || holder_marks.may_have_removed(expires_ms);
-        self.by_marked_evidence.include(entry.version) && !may_have_expired
+        let may_have_expired = reporter_watermarks
+            .is_none_or(|watermarks| watermarks.may_have_removed(expires_ms))
+            || holder_watermarks.may_have_removed(expires_ms);
+        self.by_watermarked_evidence.include(entry.version) && !may_have_expired
     }
 }
 

@@ -10,7 +10,7 @@
 //! | `keeps` with a TTL that the initiator already assumes | the responder speaks version 2 |
 //! | an empty `seen` | the next record is ephemeral |
 //! | an empty `seen`, then `keeps` | the next record deletes an ephemeral value with this expiry |
-//! | an empty `seen`, then `seen` | the items of that line come with expiry marks |
+//! | an empty `seen`, then `seen` | the items of that line come with expiry watermarks |
 //! | two `at` lines | the first is a receipt; older releases heed only the last |
 //! | two `cut` lines | the isolated sender asks how far we have seen all processes, not only one |
 //! | two `starting` lines | the initiator skips optional lines, which need not wait for version 2 |
@@ -34,9 +34,9 @@ const VERSION_WITH_EXTENSIONS: u64 = 2;
 /// that time.
 const FRESH_DELETION_MS: u64 = 1_000;
 
-/// The number in the `keeps` line by which an initiator says that it keeps expiry marks. No
+/// The number in the `keeps` line by which an initiator says that it keeps expiry watermarks. No
 /// tombstone TTL is so short.
-const SIGN_OF_MARKS: u64 = 0;
+const SIGN_OF_WATERMARKS: u64 = 0;
 
 /// How one side of one exchange reads and writes its lines.
 #[derive(Default)]
@@ -51,9 +51,9 @@ pub struct Dialect {
     began_ms: u64,
     /// Whether this side, as the responder, has announced version 2 ahead of its records.
     has_announced_early: bool,
-    /// Whether the peer has shown that it keeps expiry marks. Such a peer reads `?marks` and the
+    /// Whether the peer has shown that it keeps expiry watermarks. Such a peer reads `?marks` and the
     /// attributes of records even in version 1, and sends those attributes.
-    peer_keeps_marks: bool,
+    peer_keeps_watermarks: bool,
 
     /// What the lines directly before have said about the next record. An empty `seen` line may
     /// also precede a `seen` line, and then says that its items are marked.
@@ -77,8 +77,8 @@ pub enum Heard {
     Record(Entry),
     /// A line of the peer's version vector.
     Seen(Vec<VectorItem>),
-    /// The initiator keeps expiry marks.
-    SignOfMarks,
+    /// The initiator keeps expiry watermarks.
+    SignOfWatermarks,
     /// An isolated peer asks how far we have seen all processes.
     RequestForWholeVector,
     /// The responder has ended the exchange.
@@ -158,7 +158,7 @@ impl Dialect {
     }
 
     fn carries_attributes(&self) -> bool {
-        self.has_extensions() || self.has_announced_early || self.peer_keeps_marks
+        self.has_extensions() || self.has_announced_early || self.peer_keeps_watermarks
     }
 
     /// Appends the initiator's `starting`, in a form that lets the responder answer with `?map`.
@@ -181,19 +181,19 @@ impl Dialect {
         }
     }
 
-    /// Appends the initiator's sign that it keeps expiry marks. The evidence of a connection's
+    /// Appends the initiator's sign that it keeps expiry watermarks. The evidence of a connection's
     /// first exchange needs the marks too, and a connection may never get a second exchange.
-    pub fn write_sign_of_marks(&self, out: &mut Vec<u8>) {
+    pub fn write_sign_of_watermarks(&self, out: &mut Vec<u8>) {
         if !self.has_extensions() {
-            Message::Keeps(SIGN_OF_MARKS).write(out);
+            Message::Keeps(SIGN_OF_WATERMARKS).write(out);
         }
     }
 
-    /// Accepts [`Heard::SignOfMarks`], as the responder. The answer is a `?marks` line, which also
+    /// Accepts [`Heard::SignOfWatermarks`], as the responder. The answer is a `?marks` line, which also
     /// announces version 2.
-    pub fn accept_sign_of_marks(&mut self) {
-        self.peer_keeps_marks = self.own_version >= VERSION_WITH_EXTENSIONS;
-        self.has_announced_early |= self.peer_keeps_marks;
+    pub fn accept_sign_of_watermarks(&mut self) {
+        self.peer_keeps_watermarks = self.own_version >= VERSION_WITH_EXTENSIONS;
+        self.has_announced_early |= self.peer_keeps_watermarks;
     }
 
     fn has_version_to_announce(&self) -> bool {
@@ -218,19 +218,21 @@ impl Dialect {
                 let items = seen.into_iter().map(|item| VectorItem::new(item, flag.is_some()));
                 return Heard::Seen(items.collect());
             }
-            Message::Keeps(SIGN_OF_MARKS) if flag.is_none() => return Heard::SignOfMarks,
+            Message::Keeps(SIGN_OF_WATERMARKS) if flag.is_none() => return Heard::SignOfWatermarks,
             Message::Keeps(ms) => self.hear_keeps(ms, flag),
             Message::At(revision) => self.earlier_at = self.last_at.replace(revision),
 
             map_status @ Message::Extension(Extension::Map(_)) if self.carries_map_status() => {
                 return Heard::Plain(map_status);
             }
-            marks @ Message::Extension(Extension::Marks(_)) => {
-                self.peer_keeps_marks = true;
+            watermarks @ Message::Extension(Extension::Watermarks(_)) => {
+                self.peer_keeps_watermarks = true;
                 self.next_version = VERSION_WITH_EXTENSIONS;
-                return Heard::Plain(marks);
+                return Heard::Plain(watermarks);
             }
-            Message::Extension(line) if self.peer_keeps_marks && line.may_follow_marks() => {
+            Message::Extension(line)
+                if self.peer_keeps_watermarks && line.may_follow_watermarks() =>
+            {
                 return Heard::Plain(Message::Extension(line));
             }
             // A later release may say more as soon as it has announced its version.
@@ -264,7 +266,7 @@ impl Dialect {
     /// as a deletion, but not reported as one.
     fn may_be_expiry(&self, record: &Entry) -> bool {
         let peer_sends_attributes =
-            self.has_extensions() || self.is_upgrading() || self.peer_keeps_marks;
+            self.has_extensions() || self.is_upgrading() || self.peer_keeps_watermarks;
         let is_fresh = record.version.ms().abs_diff(self.began_ms) <= FRESH_DELETION_MS;
         record.state() == EntryState::Deleted && !peer_sends_attributes && !is_fresh
     }
@@ -338,7 +340,10 @@ impl Dialect {
     pub fn carries(&self, extension: &Extension) -> bool {
         match extension {
             Extension::Map(_) => self.carries_map_status(),
-            _ => self.has_extensions() || (self.peer_keeps_marks && extension.may_follow_marks()),
+            _ => {
+                self.has_extensions()
+                    || (self.peer_keeps_watermarks && extension.may_follow_watermarks())
+            }
         }
     }
 

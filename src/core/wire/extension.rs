@@ -6,7 +6,7 @@
 //! it to peers that would refuse it.
 
 use super::words::{Words, parse_address, parse_decimal};
-use crate::core::store::{ExpiryMarks, MAX_EXPIRY_MARKS, Size};
+use crate::core::store::{ExpiryWatermarks, MAX_EXPIRY_WATERMARKS, Size};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -35,8 +35,8 @@ pub enum Extension {
     Left { address: IpAddr, ago_ms: u64 },
     /// `?mixed MS`: the group had a pod of a release without `?left` so many milliseconds ago.
     Mixed { ago_ms: u64 },
-    /// `?marks MS …`: the sender's expiry marks.
-    Marks(ExpiryMarks),
+    /// `?marks MS …`: the sender's expiry watermarks.
+    Watermarks(ExpiryWatermarks),
     /// `?keeps MS ADDRESS`: the responder goes by the tombstone TTL of this pod, which is silent.
     Keeps { ttl_ms: u64, pod: IpAddr },
     /// `?size LIMIT VALUES TOMBSTONES`: the sender's limit, and what its entries take, in bytes.
@@ -64,9 +64,9 @@ pub enum MapStatus {
 
 impl Extension {
     /// Whether the line may stand even in a connection's first exchange, once the peer has shown
-    /// that it keeps expiry marks.
-    pub(super) fn may_follow_marks(&self) -> bool {
-        matches!(self, Self::Marks(_) | Self::Keeps { .. } | Self::Size(_) | Self::Room)
+    /// that it keeps expiry watermarks.
+    pub(super) fn may_follow_watermarks(&self) -> bool {
+        matches!(self, Self::Watermarks(_) | Self::Keeps { .. } | Self::Size(_) | Self::Room)
     }
 
     /// Takes the words of a line that this node knows. Returns the extension if they are valid, and
@@ -84,7 +84,7 @@ impl Extension {
             }
             "?left" => (parse_left(words), "?left ADDRESS MS"),
             "?mixed" => (words.number().map(|ago_ms| Self::Mixed { ago_ms }), "?mixed MS"),
-            "?marks" => (parse_marks(words).map(Self::Marks), "?marks MS …"),
+            "?marks" => (parse_watermarks(words).map(Self::Watermarks), "?marks MS …"),
             "?keeps" => (parse_keeps(words), "?keeps MS ADDRESS"),
             "?size" => (parse_size(words).map(Self::Size), "?size LIMIT VALUES TOMBSTONES"),
             "?room" => (Some(Self::Room), "?room"),
@@ -122,9 +122,10 @@ fn parse_size(words: &mut Words<'_>) -> Option<Size> {
     Some(Size { max_bytes, value_bytes, tombstone_bytes })
 }
 
-fn parse_marks(words: &mut Words<'_>) -> Option<ExpiryMarks> {
-    let marks_ms = words.remaining(MAX_EXPIRY_MARKS, |word| parse_decimal(word.as_bytes()))?;
-    ExpiryMarks::from_ascending(marks_ms)
+fn parse_watermarks(words: &mut Words<'_>) -> Option<ExpiryWatermarks> {
+    let watermarks_ms =
+        words.remaining(MAX_EXPIRY_WATERMARKS, |word| parse_decimal(word.as_bytes()))?;
+    ExpiryWatermarks::from_ascending(watermarks_ms)
 }
 
 /// The line without its line feed.
@@ -145,9 +146,9 @@ impl fmt::Display for Extension {
             }
             Self::Left { address, ago_ms } => write!(f, "?left {address} {ago_ms}"),
             Self::Mixed { ago_ms } => write!(f, "?mixed {ago_ms}"),
-            Self::Marks(marks) => {
+            Self::Watermarks(watermarks) => {
                 f.write_str("?marks")?;
-                marks.all().iter().try_for_each(|mark_ms| write!(f, " {mark_ms}"))
+                watermarks.all().iter().try_for_each(|watermark_ms| write!(f, " {watermark_ms}"))
             }
             Self::Keeps { ttl_ms, pod } => write!(f, "?keeps {ttl_ms} {pod}"),
             Self::Size(Size { max_bytes, value_bytes, tombstone_bytes }) => {

@@ -8,7 +8,7 @@ mod full_disks;
 mod churn;
 mod set_aside;
 mod proof;
-mod marks;
+mod watermarks;
 mod damage;
 mod volume_sharers;
 mod sharing;

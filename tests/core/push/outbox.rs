@@ -160,9 +160,9 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
 }
 
 #[test]
-fn a_tombstone_that_a_fast_clock_may_have_made_goes_by_exchange_with_the_marks() {
+fn a_tombstone_that_a_fast_clock_may_have_made_goes_by_exchange_with_the_watermarks() {
     let mut sender = Sender::new();
-    sender.store.proof.marks.raise(WALL_MS + 60_000);
+    sender.store.proof.watermarks.raise(WALL_MS + 60_000);
     for (key, ttl_ms) in [("covered", 60_000), ("later", 60_001)] {
         let _ = sender.store.put(key, Vec::new(), Some(ttl_ms), WALL_MS);
         assert!(sender.store.delete(key, WALL_MS).is_some());

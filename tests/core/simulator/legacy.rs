@@ -33,7 +33,7 @@ impl Simulator {
             // `keeps` has two uses. So large a number is not a tombstone TTL but an attribute: the
             // time at which a deleted value would have expired.
             Message::Keeps(ms) if ms > BEGIN_MS / 2 => None,
-            // The initiator's sign that it keeps expiry marks.
+            // The initiator's sign that it keeps expiry watermarks.
             Message::Keeps(0) => None,
             Message::Peers(_) => None,
             Message::Extension(Extension::Push(_) | Extension::Name(_)) => Some(message),

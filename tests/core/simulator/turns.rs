@@ -52,7 +52,7 @@ impl Simulator {
 
         // Only the responder's turn can end an exchange.
         let session = self.session_mut(id);
-        session.connection.marks_told[side as usize] = exchange.summary().marks_told;
+        session.connection.watermarks_told[side as usize] = exchange.summary().watermarks_told;
         let caller = address_of(session.party(Side::Initiator).node);
         let own_address = session.address;
         self.send(id, side, bytes);
@@ -216,7 +216,7 @@ impl Simulator {
 
         let mut connection = self.sessions[&id].connection;
         connection.version = summary.next_protocol_version.min(self.latest_version(node));
-        connection.marks_told[Side::Initiator as usize] = summary.marks_told;
+        connection.watermarks_told[Side::Initiator as usize] = summary.watermarks_told;
         if summary.push == PushAgreement::Agreed {
             connection.push = PushSupport::Agreed;
         }

@@ -4,29 +4,29 @@
 # Guards against a fast clock that are weaker than the expiry marks. Each drops a live key in the swarm of absences.
 absence "weaker guard: none" store/seen_versions.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
 absence "weaker guard: the present clock" store/map.rs 'self.dirty.note_time(uptime_ms);' \
-    'self.dirty.note_time(uptime_ms); self.proof.marks = Default::default(); self.proof.marks.raise(self.cluster_time_ms(wall_ms));'
-absence "weaker guard: marks that are never passed on" exchange/mod.rs 'store.proof.marks.merge(marks);' 'let _ = &store;'
+    'self.dirty.note_time(uptime_ms); self.proof.watermarks = Default::default(); self.proof.watermarks.raise(self.cluster_time_ms(wall_ms));'
+absence "weaker guard: marks that are never passed on" exchange/mod.rs 'store.proof.watermarks.merge(watermarks);' 'let _ = &store;'
 absence "weaker guard: marks that are passed on only with seen" exchange/mod.rs \
-    'store.proof.marks.merge(marks);' 'if self.params.is_isolated { store.proof.marks.merge(marks); }'
+    'store.proof.watermarks.merge(watermarks);' 'if self.params.is_isolated { store.proof.watermarks.merge(watermarks); }'
 absence "weaker guard: only the marks of the peer" store/seen_versions.rs \
-    '|| holder_marks.may_have_removed(expires_ms)' '|| holder_marks.may_have_removed(expires_ms) && false'
-absence "the proof leaves out keys with a ttl" store/seen_versions.rs 'if is_marked {' 'if is_marked && false {'
+    '|| holder_watermarks.may_have_removed(expires_ms)' '|| holder_watermarks.may_have_removed(expires_ms) && false'
+absence "the proof leaves out keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks && false {'
 
 marks() {
-    mutation "marks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::marks
+    mutation "marks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::watermarks
 }
-marks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if is_marked {' 'if is_marked || true {'
-marks "a purged tombstone raises none" store/map.rs 'self.proof.marks.raise(start_ms);' 'let _ = start_ms;'
-marks "an outdated tombstone raises none" store/map.rs 'self.proof.marks.raise(expired_ms);' 'let _ = expired_ms;'
+marks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
+marks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start_ms);' 'let _ = start_ms;'
+marks "an outdated tombstone raises none" store/map.rs 'self.proof.watermarks.raise(expired_ms);' 'let _ = expired_ms;'
 marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
-marks "an ephemeral tombstone comes without them" exchange/mod.rs 'if marks.must_precede(entry) &&' 'if false &&'
-marks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.marks.must_precede(entry)' ' && (store.live() < usize::MAX)'
-news "an ephemeral tombstone is pushes without its marks" push/outbox.rs ' || store.proof.marks.must_precede(entry)' ''
+marks "an ephemeral tombstone comes without them" exchange/mod.rs 'if watermarks.must_precede(entry) &&' 'if false &&'
+marks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.watermarks.must_precede(entry)' ' && (store.live() < usize::MAX)'
+news "an ephemeral tombstone is pushes without its marks" push/outbox.rs ' || store.proof.watermarks.must_precede(entry)' ''
 marks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
-marks "there is only one" store/expiry_marks.rs 'ms / ERA_MS
+marks "there is only one" store/expiry_watermarks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS
 }'
-marks "they are told only once" exchange/mod.rs 'if self.summary.marks_told != level {' 'if self.summary.marks_told.is_none() {'
+marks "they are told only once" exchange/mod.rs 'if self.summary.watermarks_told != level {' 'if self.summary.watermarks_told.is_none() {'
 
 absence "a guest ends an isolation" gossip/rejoin.rs \
     'if is_in_touch {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'

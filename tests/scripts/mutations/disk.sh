@@ -60,9 +60,9 @@ mutation "a snapshot forgets what its node has seen" src/core/disk/restore.rs \
 mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs \
     '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
 absence "receipts are not saved" disk/saver/own_files.rs '|receipt| !own.receipts.contains(receipt)' '|_| false'
-journal "the expiry marks are not restored" store/proof.rs 'self.marks.merge(marks);' 'let _ = marks;'
+journal "the expiry watermarks are not restored" store/proof.rs 'self.watermarks.merge(watermarks);' 'let _ = watermarks;'
 journal "a save of an older release leaves the evidence marked" disk/restore.rs \
-    'restore_marks(progress.marks.as_ref())' 'restore_marks(Some(&progress.marks.clone().unwrap_or_default()))'
-journal "a receipt of an older release is saved as a marked one" disk/progress.rs 'self.marks.is_some())?' 'true)?'
-journal "a restore ignores the marks of the witness" disk/restore.rs 'Some(witness_history.marks())' 'Some(history.marks())'
-journal "a merge ignores the marks of the store" disk/saver/merge.rs 'Some(&store.proof.marks)' 'Some(&self.marks_of_files)'
+    'restore_watermarks(progress.watermarks.as_ref())' 'restore_watermarks(Some(&progress.watermarks.clone().unwrap_or_default()))'
+journal "a receipt of an older release is saved as a marked one" disk/progress.rs 'self.watermarks.is_some())?' 'true)?'
+journal "a restore ignores the marks of the witness" disk/restore.rs 'Some(witness_history.watermarks())' 'Some(history.watermarks())'
+journal "a merge ignores the marks of the store" disk/saver/merge.rs 'Some(&store.proof.watermarks)' 'Some(&self.watermarks_of_files)'

@@ -1,15 +1,15 @@
 # shellcheck shell=bash
 # The rules of src/core/wire and src/core/exchange that ../mutations.sh breaks.
 
-mishap "a value that a fast clock has expired counts as deleted" src/core/store/expiry_marks.rs \
-    'expires_ms <= self.marks_ms[index])' 'expires_ms <= self.marks_ms[index] && false)'
+mishap "a value that a fast clock has expired counts as deleted" src/core/store/expiry_watermarks.rs \
+    'expires_ms <= self.watermarks_ms[index])' 'expires_ms <= self.watermarks_ms[index] && false)'
 mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '|| !was_confirmed ||' '|| (!was_confirmed && false) ||'
 mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
 expiry "a new connection loses the ephemeral mark" src/core/wire/dialect.rs \
     'Some(_) => record.with_ephemeral(true)' 'Some(_) => record'
 expiry "a missed expiry passes for a deletion" src/core/wire/dialect.rs '&& !peer_sends_attributes &&' '&& false && !peer_sends_attributes &&'
-expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early || self.peer_keeps_marks' 'self.has_extensions()'
+expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early || self.peer_keeps_watermarks' 'self.has_extensions()'
 expiry "older releases are sent the same tombstones again and again" src/core/wire/dialect.rs \
     'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
 mutation "expiry: a current peer is taken for an older release" src/core/wire/dialect.rs \

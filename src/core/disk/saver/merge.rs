@@ -18,7 +18,7 @@ use crate::core::disk::contents::{Rejection, only_records};
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::history::History;
 use crate::core::disk::volume::Volume;
-use crate::core::store::{Entry, ExpiryMarks, Item, Merged, SeenVersions, Store, VectorItem};
+use crate::core::store::{Entry, ExpiryWatermarks, Item, Merged, SeenVersions, Store, VectorItem};
 use std::io;
 
 /// Files count as in use for this long after this pod has merged a record from them. Their writer
@@ -129,18 +129,25 @@ impl MergedFiles {
 #[derive(Default)]
 struct Evidence {
     had: SeenVersions,
-    marks_of_files: ExpiryMarks,
+    watermarks_of_files: ExpiryWatermarks,
 }
 
 impl Evidence {
     fn new(history: &History, seen_by_store: &[VectorItem]) -> Self {
-        Self { had: history.had_by(seen_by_store), marks_of_files: history.marks().clone() }
+        Self {
+            had: history.had_by(seen_by_store),
+            watermarks_of_files: history.watermarks().clone(),
+        }
     }
 
     /// Whether the store lacks the record, and not because its key was provably deleted.
     fn is_missed(&self, record: &Entry, store: &Store, wall_ms: u64) -> bool {
         let was_deleted = store.entry(record.key()).is_none()
-            && self.had.proves_deletion(record, &self.marks_of_files, Some(&store.proof.marks));
+            && self.had.proves_deletion(
+                record,
+                &self.watermarks_of_files,
+                Some(&store.proof.watermarks),
+            );
         !was_deleted && store.lacks(record, wall_ms)
     }
 }

@@ -408,7 +408,7 @@ enum NewJournal {
     Postponed,
 }
 
-/// The snapshot's format has no place for receipts and expiry marks, so they go into a new journal
+/// The snapshot's format has no place for receipts and expiry watermarks, so they go into a new journal
 /// before the old journal is given up.
 fn begin_journal_with_receipts(
     new: &mut OwnFiles,

@@ -96,8 +96,8 @@ impl Store {
         restored.dirty.track(save_interval);
         restored.dirty.limit_dropped(restored.limits.max_store_bytes);
 
-        // A peer tells its expiry marks only once on a connection.
-        restored.proof.marks.merge(&self.proof.marks);
+        // A peer tells its expiry watermarks only once on a connection.
+        restored.proof.watermarks.merge(&self.proof.watermarks);
 
         let empty = std::mem::replace(self, restored);
         self.defaults = empty.defaults;

@@ -229,8 +229,9 @@ impl Group<'_> {
             self.live.remove(key);
             self.simulator.run_for(5_000);
 
-            let is_below_mark = |&expires_ms: &u64| Some(expires_ms) <= self.expired_early_up_to_ms;
-            if self.expiries_ms.get(key).is_some_and(is_below_mark) {
+            let is_below_watermark =
+                |&expires_ms: &u64| Some(expires_ms) <= self.expired_early_up_to_ms;
+            if self.expiries_ms.get(key).is_some_and(is_below_watermark) {
                 self.excused.entry(key.clone()).or_insert(Excuse::FastClock);
             }
         }

@@ -1,4 +1,4 @@
-//! The proof of deletion for values with a TTL, and the expiry marks that make it safe.
+//! The proof of deletion for values with a TTL, and the expiry watermarks that make it safe.
 //!
 //! In these tests the holder is away with a login, and the reporter lacks the login afterwards.
 
@@ -76,14 +76,14 @@ fn an_isolated_responder_keeps_only_a_deleted_login_from_its_caller() {
 }
 
 #[test]
-fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
+fn a_tombstone_of_an_early_expiry_raises_the_watermarks_of_whoever_purges_it() {
     let [mut holder, mut fast, mut reporter] = [1, 2, 3].map(store);
     let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
     let login = holder.entry("login").unwrap();
     let tombstone = login.to_tombstone_from(WALL_MS + LOGIN_TTL_MS).with_ephemeral(false);
     let _ = fast.merge(tombstone, WALL_MS);
 
-    // The tombstone is pushed on a new connection, so no marks come with it. It has the version of
+    // The tombstone is pushed on a new connection, so no watermarks come with it. It has the version of
     // the login, so the reporter then agrees with the holder.
     let caller = ExchangeParams { protocol_version: 1, ..member() };
     exchange_as((&mut fast, caller), (&mut reporter, member()), WALL_MS);
@@ -94,9 +94,9 @@ fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_purges_it() {
     assert_eq!(rejoin_with(&mut holder, &mut reporter), 0);
 }
 
-/// Such a tombstone looks like that of a deletion, whose purge raises no marks.
+/// Such a tombstone looks like that of a deletion, whose purge raises no watermarks.
 #[test]
-fn an_ephemeral_tombstone_of_an_early_expiry_brings_the_marks_along() {
+fn an_ephemeral_tombstone_of_an_early_expiry_brings_the_watermarks_along() {
     let [mut holder, mut fast, mut reporter] = [1, 2, 3].map(store);
     let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
     exchange(&mut fast, &mut holder, WALL_MS);
@@ -131,14 +131,14 @@ fn a_login_is_dropped_although_a_shorter_ttl_has_ended_its_tombstone_before_its_
 }
 
 #[test]
-fn a_tombstone_of_an_early_expiry_raises_the_marks_of_whoever_ignores_it_as_outdated() {
+fn a_tombstone_of_an_early_expiry_raises_the_watermarks_of_whoever_ignores_it_as_outdated() {
     let (holder, _) = holder_and_reporter();
     let expires_ms = WALL_MS + LOGIN_TTL_MS;
     let tombstone = holder.entry("login").unwrap().to_tombstone_from(expires_ms);
 
     let mut fast = store(3);
     assert_eq!(fast.merge(tombstone, expires_ms + 2 * DAY_MS), Merged::Outdated);
-    assert_eq!(fast.proof.marks.all(), [expires_ms]);
+    assert_eq!(fast.proof.watermarks.all(), [expires_ms]);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn an_older_release_proves_nothing_about_a_login_and_spoils_no_later_evidence() 
         let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL_MS);
         exchange_as((&mut reporter, older()), (&mut holder, older()), WALL_MS);
         let evidence = Vec::from_iter(reporter.proof.version_vector.all());
-        assert_eq!(evidence, [VectorItem { node: 1, revision: 2, is_marked: false }]);
+        assert_eq!(evidence, [VectorItem { node: 1, revision: 2, has_watermarks: false }]);
 
         if meets_holder_again {
             exchange(&mut reporter, &mut holder, WALL_MS);
@@ -174,26 +174,26 @@ fn a_heartbeat_that_has_expired_in_2040_does_not_end_the_proof() {
 
     let (mut holder, mut reporter) = holder_and_reporter();
     exchange(&mut reporter, &mut board, WALL_MS);
-    assert_eq!(reporter.proof.marks.all(), [IN_2040_MS + 1_000]);
+    assert_eq!(reporter.proof.watermarks.all(), [IN_2040_MS + 1_000]);
     delete_and_purge(&mut reporter);
 
     assert_eq!(rejoin_with(&mut holder, &mut reporter), 1);
 }
 
 #[test]
-fn a_responder_tells_its_marks_again_only_once_they_have_risen() {
+fn a_responder_tells_its_watermarks_again_only_once_they_have_risen() {
     let [mut initiator, mut responder] = [1, 2].map(store);
-    let mut marks_told = None;
+    let mut watermarks_told = None;
 
-    for (mark_ms, is_told) in [(7, true), (7, false), (8, true)] {
-        responder.proof.marks.raise(mark_ms);
-        let params = ExchangeParams { marks_told, ..member() };
+    for (watermark_ms, is_told) in [(7, true), (7, false), (8, true)] {
+        responder.proof.watermarks.raise(watermark_ms);
+        let params = ExchangeParams { watermarks_told, ..member() };
         let outcome =
             exchange_as((&mut initiator, params.clone()), (&mut responder, params), WALL_MS);
-        marks_told = outcome.responder.marks_told;
+        watermarks_told = outcome.responder.watermarks_told;
 
         assert_eq!(outcome.transcript().contains("?marks"), is_told);
-        assert!(initiator.proof.version_vector.all().all(|item| item.is_marked));
-        assert_eq!(initiator.proof.marks.all(), [mark_ms]);
+        assert!(initiator.proof.version_vector.all().all(|item| item.has_watermarks));
+        assert_eq!(initiator.proof.watermarks.all(), [watermark_ms]);
     }
 }

@@ -18,18 +18,18 @@ fn add_evidence(pod: &mut Pod, peer: u32) {
     let revision = store.set_checkpoint();
     store.proof.record_receipt(peer, 70, revision);
     store.proof.version_vector.record(seen(peer, 70));
-    store.proof.marks.raise(peer.into());
+    store.proof.watermarks.raise(peer.into());
 }
 
 /// Whether the store's seen revision of this peer is marked, and whether its receipt is.
-fn is_marked(store: &Store, peer: u32) -> [bool; 2] {
+fn has_watermarks(store: &Store, peer: u32) -> [bool; 2] {
     let seen = store.proof.version_vector.all().find(|item| item.node == peer);
     let receipt = store.proof.receipts.all().iter().find(|receipt| receipt.node == peer);
-    [seen.unwrap().is_marked, receipt.unwrap().is_marked]
+    [seen.unwrap().has_watermarks, receipt.unwrap().has_watermarks]
 }
 
 /// Appends a save as release 0.5.0 writes it.
-fn append_save_without_marks(pod: &mut Pod) {
+fn append_save_without_watermarks(pod: &mut Pod) {
     let journal = pod.disk.read(JOURNAL);
     let text = String::from_utf8(journal).unwrap();
     assert!(text.contains(&format!("revision {UNREACHABLE_REVISION} ")), "{text}");
@@ -44,7 +44,7 @@ fn append_save_without_marks(pod: &mut Pod) {
 }
 
 #[test]
-fn marked_evidence_and_its_marks_outlast_a_new_snapshot() {
+fn watermarked_evidence_and_its_watermarks_outlast_a_new_snapshot() {
     for reason in [SaveReason::Running, SaveReason::Exit] {
         let mut pod = Pod::new();
         pod.save();
@@ -52,8 +52,8 @@ fn marked_evidence_and_its_marks_outlast_a_new_snapshot() {
         assert!(pod.try_save(reason));
 
         let mut next = Pod::start(&pod.disk, 2);
-        assert_eq!(is_marked(next.store(), 7), [true, true]);
-        assert_eq!(next.store().proof.marks.all(), [7]);
+        assert_eq!(has_watermarks(next.store(), 7), [true, true]);
+        assert_eq!(next.store().proof.watermarks.all(), [7]);
     }
 }
 
@@ -63,7 +63,7 @@ fn a_roll_back_unmarks_the_evidence_so_far_for_good_and_no_later_evidence() {
         let mut pod = Pod::new();
         add_evidence(&mut pod, 7);
         pod.save();
-        append_save_without_marks(&mut pod);
+        append_save_without_watermarks(&mut pod);
 
         let mut upgraded = Pod::start(&pod.disk, 2);
         add_evidence(&mut upgraded, 8);
@@ -71,8 +71,8 @@ fn a_roll_back_unmarks_the_evidence_so_far_for_good_and_no_later_evidence() {
 
         let mut next = Pod::start(&pod.disk, 3);
         assert_eq!(next.rejected, [""; 0]);
-        assert_eq!(is_marked(next.store(), 7), [false, false]);
-        assert_eq!(is_marked(next.store(), 8), [true, true]);
+        assert_eq!(has_watermarks(next.store(), 7), [false, false]);
+        assert_eq!(has_watermarks(next.store(), 8), [true, true]);
     }
 }
 
