@@ -186,7 +186,7 @@ impl Feed {
         };
 
         // The store sorts its keys on demand, a part with each call.
-        let is_sorted = store.extend_order();
+        let is_sorted = store.extend_index();
         if !is_sorted {
             *first = SendFirst::Changes;
             return Ok(());
@@ -195,7 +195,7 @@ impl Feed {
         let resume_after = last_key_sent.clone();
         let mut last_written = None;
         for entry in
-            store.in_order().values_including_expired(&self.scope.prefix, resume_after.as_deref())
+            store.indexed().values_including_expired(&self.scope.prefix, resume_after.as_deref())
         {
             let fit = events.write(&KeyState::present(entry.key(), entry), None)?;
             if fit == Fit::OutOfRoom {

@@ -11,7 +11,7 @@ use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::response::{JSON, Response};
-use crate::core::store::{Entry, InOrder};
+use crate::core::store::{Entry, IndexedStore};
 
 /// Evaluates one flag. Its `key` is the prefix followed by its `name`, and has this `entry`.
 pub fn evaluate(
@@ -36,7 +36,7 @@ pub fn evaluate(
 ///
 /// `inspect` sees each flag that is evaluated, perhaps more than once.
 pub fn evaluate_all(
-    store: InOrder<'_>,
+    store: IndexedStore<'_>,
     prefix: &str,
     preconditions: &Preconditions,
     inspect: &dyn Fn(&Entry),

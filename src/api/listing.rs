@@ -9,7 +9,7 @@ use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::request::{Parameters, checked_key, invalid};
 use crate::api::response::{Response, TextFormat};
-use crate::core::store::{Entry, InOrder, key_hash};
+use crate::core::store::{Entry, IndexedStore, key_hash};
 use crate::core::wire::MAX_KEY_BYTES;
 use std::borrow::Cow;
 
@@ -64,7 +64,7 @@ impl Listing {
     /// included even if it is larger, so that a client always makes progress.
     pub fn page<'a>(
         &'a self,
-        store: InOrder<'a>,
+        store: IndexedStore<'a>,
         max_bytes: usize,
         bytes_of: &dyn Fn(&Entry) -> usize,
         wall_ms: u64,
@@ -90,7 +90,7 @@ impl Listing {
     /// The entries of this page and all later ones. Of a folder, only the first entry is read.
     pub fn entries<'a>(
         &'a self,
-        store: InOrder<'a>,
+        store: IndexedStore<'a>,
         wall_ms: u64,
     ) -> impl Iterator<Item = &'a Entry> {
         let after = self.after.as_deref();
@@ -122,7 +122,7 @@ impl Listing {
     }
 
     /// Changes whenever a key with the prefix does, even one in a folder or on another page.
-    fn etag(&self, store: InOrder<'_>, wall_ms: u64) -> ETag {
+    fn etag(&self, store: IndexedStore<'_>, wall_ms: u64) -> ETag {
         let digest = store.digest(&self.prefix, wall_ms);
 
         // The same keys make another list with each separator, which must not share a tag.
@@ -158,7 +158,7 @@ pub fn folder_of<'k>(key: &'k str, prefix: &str, separator: &str) -> Option<&'k 
 
 /// The response to `GET /keys`: a JSON object, or one percent-encoded name per line.
 pub fn list(
-    store: InOrder<'_>,
+    store: IndexedStore<'_>,
     listing: &Listing,
     format: TextFormat,
     preconditions: &Preconditions,
@@ -232,7 +232,7 @@ mod tests {
             Some(Vec::new())
         };
         let response =
-            list(store.in_order(), listing, format, &Default::default(), allocate, WALL_MS);
+            list(store.indexed(), listing, format, &Default::default(), allocate, WALL_MS);
 
         let response = response.expect("there is room");
         assert!(response.body.len() <= allocated);

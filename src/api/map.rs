@@ -226,7 +226,7 @@ fn delete_in_batches(
 
     // A deletion fails only if the key's version is the greatest possible, and if any key has that
     // version, the newest does. So the newest goes first: a failure then leaves all keys in place.
-    let values = store.in_order().values(prefix, None, wall.ms).filter(is_written);
+    let values = store.indexed().values(prefix, None, wall.ms).filter(is_written);
     let newest = values.max_by_key(|entry| entry.version);
     let newest_key = newest.map(|entry| entry.key().to_owned());
     let mut deleted = store.delete_all(newest_key.as_slice(), wall, observer)?;
@@ -235,7 +235,7 @@ fn delete_in_batches(
     loop {
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
-        for entry in store.in_order().values(prefix, after.as_deref(), wall.ms).filter(is_written) {
+        for entry in store.indexed().values(prefix, after.as_deref(), wall.ms).filter(is_written) {
             batch.push(entry.key().to_owned());
             batch_bytes += entry.key_bytes().len();
             if batch_bytes >= BATCH_KEY_BYTES {

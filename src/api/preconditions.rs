@@ -4,7 +4,7 @@
 //! Conditions are checked against the resource's current ETag, which is `None` for an absent key.
 
 use crate::api::position::Position;
-use crate::core::store::{InOrder, Version};
+use crate::core::store::{IndexedStore, Version};
 use std::fmt::{self, Display};
 use std::time::UNIX_EPOCH;
 
@@ -21,7 +21,7 @@ pub enum ETag {
 
 impl ETag {
     /// A tag that changes whenever a key with the prefix does.
-    pub fn of_prefix(store: InOrder<'_>, prefix: &str, wall_ms: u64) -> Self {
+    pub fn of_prefix(store: IndexedStore<'_>, prefix: &str, wall_ms: u64) -> Self {
         let digest = store.digest(prefix, wall_ms);
         Self::Digest { hash: digest.xor, keys: digest.count as u64 }
     }

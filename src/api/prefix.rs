@@ -12,7 +12,7 @@ use crate::api::position::{Position, latest_change_per_key};
 use crate::api::preconditions::ETag;
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
-use crate::core::store::{Entry, InOrder, Scope, Store};
+use crate::core::store::{Entry, IndexedStore, Scope, Store};
 
 /// A longer link to the next page is omitted, since clients limit the length of headers.
 const MAX_LINK_BYTES: usize = 4 * 1024;
@@ -47,19 +47,19 @@ impl PrefixQuery {
     /// A page of values, all read at one instant.
     pub fn page(
         &self,
-        in_order: InOrder<'_>,
+        indexed: IndexedStore<'_>,
         limits: SizeLimits,
         names: &PodNames,
         allocate: Allocate<'_>,
         wall_ms: u64,
     ) -> Result<Response, NeedsMemory> {
-        let store = in_order.store();
+        let store = indexed.store();
         let position = Position::now(store);
 
         let bytes_of = |entry: &Entry| {
             self.representation.max_item_bytes(&KeyState::present(entry.key(), entry), names)
         };
-        let page = self.listing.page(in_order, limits.for_several_keys(), &bytes_of, wall_ms);
+        let page = self.listing.page(indexed, limits.for_several_keys(), &bytes_of, wall_ms);
         if page.bytes > limits.response_bytes {
             // The page has a single entry: only the first is included regardless of its size.
             let key = page.entries[0].key();

@@ -10,7 +10,7 @@ use crate::api::{
     self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, Representation,
     Response, SizeLimits, TextFormat, flags,
 };
-use crate::core::store::{InOrder, Scope, Topic, WakeAt};
+use crate::core::store::{IndexedStore, Scope, Topic, WakeAt};
 use crate::http::connection::HttpConnection;
 use crate::http::pause::{Interrupt, Pause, Turn};
 use crate::http::request::RequestWait;
@@ -134,15 +134,15 @@ impl<'r> ReadHandler<'r> {
 
         self.read(blocking, &|reader| {
             let hides_keys = node.may_lack_keys() && node.state().lifecycle.hides_restored_keys();
-            let mut store = lock_in_order(node)?;
+            let mut store = lock_indexed(node)?;
             reader.changes = store.changes.count();
             if hides_keys {
                 return Ok(Response::starting());
             }
-            reader.turn.allow(|| is_long_page(store.in_order(), listing))?;
+            reader.turn.allow(|| is_long_page(store.indexed(), listing))?;
 
             let allocate = &mut |bytes| reader.try_allocate(bytes);
-            Ok(api::list(store.in_order(), listing, format, preconditions, allocate, wall_ms())?)
+            Ok(api::list(store.indexed(), listing, format, preconditions, allocate, wall_ms())?)
         })
     }
 
@@ -176,7 +176,7 @@ impl<'r> ReadHandler<'r> {
 
         // While the map is still arriving from peers, keeping its keys sorted would slow that down.
         let may_lack_keys = node.may_lack_keys();
-        let mut store = if may_lack_keys { node.store() } else { lock_in_order(node)? };
+        let mut store = if may_lack_keys { node.store() } else { lock_indexed(node)? };
         node.keep_changes(&mut store);
         let position = Position::now(&store);
         self.changes = position.count;
@@ -203,8 +203,8 @@ impl<'r> ReadHandler<'r> {
             store.changes.expect_watcher(query.scope());
         }
 
-        turn.allow(|| is_long_page(store.in_order(), &query.listing))?;
-        Ok(query.page(store.in_order(), limits, &names, allocate, wall_ms())?)
+        turn.allow(|| is_long_page(store.indexed(), &query.listing))?;
+        Ok(query.page(store.indexed(), limits, &names, allocate, wall_ms())?)
     }
 
     /// Evaluates one feature flag.
@@ -236,12 +236,12 @@ impl<'r> ReadHandler<'r> {
                 return Ok(flags::starting());
             }
 
-            let mut store = lock_in_order(node)?;
+            let mut store = lock_indexed(node)?;
             let prefix = &node.config.flags_prefix;
-            reader.turn.allow(|| has_many_keys(store.in_order(), prefix, None, usize::MAX))?;
+            reader.turn.allow(|| has_many_keys(store.indexed(), prefix, None, usize::MAX))?;
 
             Ok(flags::evaluate_all(
-                store.in_order(),
+                store.indexed(),
                 prefix,
                 preconditions,
                 &|flag| node.flag_warnings.check(flag),
@@ -313,14 +313,19 @@ impl<'r> ReadHandler<'r> {
     }
 }
 
-fn is_long_page(store: InOrder<'_>, listing: &Listing) -> bool {
+fn is_long_page(store: IndexedStore<'_>, listing: &Listing) -> bool {
     // Each folder costs a few dozen keys, so even a low limit does not make a level short.
     let limit = if listing.separator.is_some() { usize::MAX } else { listing.limit };
     has_many_keys(store, &listing.prefix, listing.after.as_deref(), limit)
 }
 
 /// Whether work on up to `limit` keys with the prefix needs a long turn.
-pub fn has_many_keys(store: InOrder<'_>, prefix: &str, after: Option<&str>, limit: usize) -> bool {
+pub fn has_many_keys(
+    store: IndexedStore<'_>,
+    prefix: &str,
+    after: Option<&str>,
+    limit: usize,
+) -> bool {
     limit > SHORT_READ_KEYS && store.values(prefix, after, wall_ms()).nth(SHORT_READ_KEYS).is_some()
 }
 
@@ -329,8 +334,8 @@ fn too_large(bytes: usize, max_bytes: usize) -> Response {
     Response::problem(413, format_args!("the response would have {bytes} bytes; {limit}"))
 }
 
-fn lock_in_order(node: &Node) -> Result<LockedStore<'_>, ReadAgain> {
-    node.try_store_in_order().ok_or(ReadAgain::After(Pause::Others))
+fn lock_indexed(node: &Node) -> Result<LockedStore<'_>, ReadAgain> {
+    node.try_indexed_store().ok_or(ReadAgain::After(Pause::Others))
 }
 
 /// Locks the store, unless one of the keys may still be on its way to a node that is starting. Such

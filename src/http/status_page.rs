@@ -69,9 +69,9 @@ fn write_sections(out: &mut String, node: &Node, view: &View) -> Result<(), Paus
     match view {
         View::Front => write_front(out, node)?,
         View::List(listing) => {
-            let mut store = lock_in_order(node)?;
-            let in_order = store.as_mut().map(|store| store.in_order());
-            page::write_list(out, listing, in_order, &node.pod_names(), wall_ms());
+            let mut store = lock_indexed(node)?;
+            let indexed = store.as_mut().map(|store| store.indexed());
+            page::write_list(out, listing, indexed, &node.pod_names(), wall_ms());
         }
         View::Key(key) => {
             let store = lock_if_arrived(node, std::slice::from_ref(key));
@@ -82,8 +82,8 @@ fn write_sections(out: &mut String, node: &Node, view: &View) -> Result<(), Paus
 }
 
 fn write_front(out: &mut String, node: &Node) -> Result<(), Pause> {
-    let mut store = lock_in_order(node)?;
-    page::write_top_level(out, store.as_mut().map(|store| store.in_order()), wall_ms());
+    let mut store = lock_indexed(node)?;
+    page::write_top_level(out, store.as_mut().map(|store| store.indexed()), wall_ms());
     drop(store);
 
     let store = lock_with_latest_writes(node)?;
@@ -100,11 +100,11 @@ fn write_front(out: &mut String, node: &Node) -> Result<(), Pause> {
 }
 
 /// `None` while the map is still arriving: a list would lack keys, and show defaults in their place.
-fn lock_in_order(node: &Node) -> Result<Option<LockedStore<'_>>, Pause> {
+fn lock_indexed(node: &Node) -> Result<Option<LockedStore<'_>>, Pause> {
     if node.may_lack_keys() {
         return Ok(None);
     }
-    node.try_store_in_order().map(Some).ok_or(Pause::Others)
+    node.try_indexed_store().map(Some).ok_or(Pause::Others)
 }
 
 /// `None` while the store has keys from a snapshot that peers may have deleted.

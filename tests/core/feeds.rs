@@ -245,7 +245,7 @@ impl Poller {
         loop {
             let query = self.query(after.take(), limit);
             let response = query.page(
-                cluster.store.in_order(),
+                cluster.store.indexed(),
                 sizes,
                 &Default::default(),
                 &mut unlimited,

@@ -60,7 +60,7 @@ promise() {
     mutation "$@" --test core_tests scenarios::promises
 }
 order() {
-    mutation "order: $1" "${@:2}" --test core_tests store::order
+    mutation "order: $1" "${@:2}" --test core_tests store::sorted_index
 }
 # Holes in feeds: the model checker must find them by itself, some also the clients in simulated clusters.
 feed() {

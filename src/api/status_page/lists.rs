@@ -11,7 +11,7 @@ use crate::api::encoding::Sink;
 use crate::api::listing::Listing;
 use crate::api::pod_names::PodNames;
 use crate::api::units::readable_duration;
-use crate::core::store::{Entry, InOrder, Store};
+use crate::core::store::{Entry, IndexedStore, Store};
 
 /// The most folders and keys of the top level, and the most latest writes, on the front page.
 const MAX_TOP_LEVEL: usize = 24;
@@ -35,7 +35,7 @@ const TABLE_START: &str =
 const NONE: &str = "<p>There are none.</p>\n";
 
 /// Appends the names of the first folders and keys of the top level.
-pub fn write_top_level(out: &mut String, store: Option<InOrder<'_>>, wall_ms: u64) {
+pub fn write_top_level(out: &mut String, store: Option<IndexedStore<'_>>, wall_ms: u64) {
     out.push_str("<h2>Folders</h2>\n");
     let Some(store) = store else { return out.push_str(NOT_CAUGHT_UP) };
 
@@ -76,7 +76,7 @@ pub fn write_latest(out: &mut String, store: Option<&Store>, names: &PodNames, w
 pub fn write_list(
     out: &mut String,
     listing: &Listing,
-    store: Option<InOrder<'_>>,
+    store: Option<IndexedStore<'_>>,
     names: &PodNames,
     wall_ms: u64,
 ) {

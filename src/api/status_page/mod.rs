@@ -152,7 +152,7 @@ mod tests {
         match view {
             View::Front => write_front(&mut page, store, names),
             View::List(listing) => {
-                write_list(&mut page, listing, Some(store.in_order()), names, NOW_MS)
+                write_list(&mut page, listing, Some(store.indexed()), names, NOW_MS)
             }
             View::Key(key) => write_key(&mut page, key, Some(store), names, NOW_MS),
         }
@@ -163,7 +163,7 @@ mod tests {
     }
 
     fn write_front(page: &mut String, store: &mut Store, names: &PodNames) {
-        write_top_level(page, Some(store.in_order()), NOW_MS);
+        write_top_level(page, Some(store.indexed()), NOW_MS);
         write_latest(page, Some(store), names, NOW_MS);
 
         let address = |number| SocketAddr::from(([0xfd00, 1, 2, 3, 4, 5, 6, number], 46747));

@@ -130,7 +130,7 @@ mod tests {
             let note = if entry.is_default() { " (default)" } else { "" };
             format!("{}{note}", entry.key())
         };
-        store.in_order().values("", None, WALL_MS).map(describe).collect()
+        store.indexed().values("", None, WALL_MS).map(describe).collect()
     }
 
     fn changed_keys(store: &Store, seen: u64) -> Vec<String> {

@@ -1,4 +1,4 @@
-//! The ranges of the [sorted index](super::order), each with a few dozen consecutive keys, in a
+//! The ranges of the [sorted index](super::sorted_index), each with a few dozen consecutive keys, in a
 //! two-level list that resembles a shallow B-tree.
 //!
 //! The list is divided into *groups*, so that inserting a range moves only a few other ranges. Each
@@ -11,7 +11,7 @@ use super::shards::Handle;
 /// A larger group is split.
 const MAX_GROUP_RANGES: usize = 128;
 
-/// Lists grow by this many items. If they doubled, half of the order's memory might be unused.
+/// Lists grow by this many items. If they doubled, half of the index's memory might be unused.
 const GROWTH: usize = 8;
 
 /// The keys from `start` up to, but not including, the start of the next range.

@@ -7,7 +7,7 @@ mod tombstones;
 mod recent_updates;
 mod buckets;
 mod model;
-mod order;
+mod sorted_index;
 
 use crate::support::{Contents, WALL_MS, contents, tombstone, value};
 use gossip_sidecar::{Digest, Entry, Item, KnownToHave, Limits, RECENT_FOR_MS, Store, Version};

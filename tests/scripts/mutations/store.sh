@@ -32,7 +32,7 @@ mishap "a pod that was replaced goes on voting" src/core/store/peer_clocks.rs \
 mishap "a reverted process vouches for receipts that it has forgotten" src/core/store/map.rs \
     'self.proof.vector_for_peer(self.node())' 'self.vector_including_self()'
 mishap "the receipts of a reverted process count" src/core/store/proof.rs 'if was_reverted {' 'if was_reverted && false {'
-mishap "the ETag of a list ignores the keys" src/core/store/order.rs 'entry.hash() ^ ' ''
+mishap "the ETag of a list ignores the keys" src/core/store/sorted_index.rs 'entry.hash() ^ ' ''
 mutation "expiry: a tombstone's age counts from the write" src/core/store/expiry.rs \
     'if now_ms < self.legacy_until_ms' 'if true' --test core_tests exchange::versions
 expiry "no value is ephemeral" src/core/store/map.rs 'outlasts_current && self' 'false && outlasts_current && self'
@@ -131,16 +131,16 @@ mutation "rows do not count entries" src/core/store/digest.rs \
     'wrapping_add(count_term * 0)' --test core_tests exchange::crafted_keys
 mutation "keys can be chosen that collide in a table" src/core/store/shards.rs \
     'key_hash.wrapping_mul(self.factor)' 'key_hash ^ self.factor' --lib shards::
-order "a write during the build is added twice" src/core/store/order.rs 'Extent::Below(end) => hash < end' 'Extent::Below(end) => end > 0'
-order "a neighbour in the table counts for the wrong range" src/core/store/order.rs '|| !is_in_range()' '|| !is_in_range() && false'
-order "the ETag misses a value that is replaced" src/core/store/order.rs \
+order "a write during the build is added twice" src/core/store/sorted_index.rs 'Extent::Below(end) => hash < end' 'Extent::Below(end) => end > 0'
+order "a neighbour in the table counts for the wrong range" src/core/store/sorted_index.rs '|| !is_in_range()' '|| !is_in_range() && false'
+order "the ETag misses a value that is replaced" src/core/store/sorted_index.rs \
     'list_digest(old), list_digest(new)' 'list_digest(old), list_digest(old)'
 order "the ETag counts expired values" src/core/store/map.rs \
     'expired_values(shards, self.store.cluster_time_ms(wall_ms))' 'expired_values(shards, 0)'
-order "a walk goes on beyond its prefix" src/core/store/order.rs 'if goes_on {' 'if goes_on || true {'
+order "a walk goes on beyond its prefix" src/core/store/sorted_index.rs 'if goes_on {' 'if goes_on || true {'
 order "a late arrival counts among the newest" src/core/store/newest.rs 'entry.version > dropped' 'true'
-mutation "order: bounds pile up" src/core/store/order.rs \
-    'as u64 > self.max_bound_bytes' 'as u64 > self.max_bound_bytes * 100' --lib order::
+mutation "order: bounds pile up" src/core/store/sorted_index.rs \
+    'as u64 > self.max_bound_bytes' 'as u64 > self.max_bound_bytes * 100' --lib sorted_index::
 mutation "digests below the shards can be crafted" src/core/store/digest.rs \
     '[salt, SALTED_FINGERPRINT_KEY]' \
     '[salt * 0, SALTED_FINGERPRINT_KEY]' --lib digest::

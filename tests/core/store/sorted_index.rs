@@ -10,7 +10,7 @@ use gossip_sidecar::{
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 
-/// The most entries that reading one range of the order visits.
+/// The most entries that reading one range of the index visits.
 const RANGE: u64 = MAX_RANGE_KEYS as u64;
 
 fn empty_store(seed: u64) -> Store {
@@ -56,11 +56,11 @@ fn assert_agrees(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
 
         let wanted = with_prefix().filter(|(key, _)| Some(*key) > after.as_ref());
         let wanted: Vec<_> = wanted.map(|(key, version)| (&**key, *version)).collect();
-        let walk = store.in_order().values(&prefix, after.as_deref(), wall_ms);
+        let walk = store.indexed().values(&prefix, after.as_deref(), wall_ms);
         let found: Vec<_> = walk.map(|entry| (entry.key(), entry.version)).collect();
         assert!(found == wanted, "{prefix:?} after {after:?}");
 
-        let digest = store.in_order().digest(&prefix, wall_ms);
+        let digest = store.indexed().digest(&prefix, wall_ms);
         let xor = with_prefix().fold(0, |xor, (key, version)| xor ^ etag_hash(key, *version));
         assert_eq!((digest.xor, digest.count), (xor, with_prefix().count()), "{prefix:?}");
     }
@@ -148,7 +148,7 @@ fn compare_with_sorted_map(seeds: std::ops::Range<u64>) {
                 // Round 0 has no order, round 1 builds it between the changes, and later rounds
                 // keep it.
                 if round == 1 && rng.u32(..300) == 0 {
-                    store.extend_order();
+                    store.extend_index();
                 }
             }
 
@@ -192,7 +192,7 @@ fn list(store: &mut Store, prefix: &str, after: Option<String>, limit: usize) ->
 
 fn respond(store: &mut Store, listing: &Listing, format: TextFormat, wall_ms: u64) -> Response {
     let allocate = &mut |_| Some(Vec::new());
-    api::list(store.in_order(), listing, format, &Default::default(), allocate, wall_ms).unwrap()
+    api::list(store.indexed(), listing, format, &Default::default(), allocate, wall_ms).unwrap()
 }
 
 /// Follows a feed until it is up to date, and returns the number of its `put` events.
@@ -220,13 +220,13 @@ fn without_a_read_by_prefix_nothing_is_put_in_order() {
 }
 
 #[test]
-fn the_order_is_built_in_short_steps_that_visit_each_entry_a_few_times() {
+fn the_index_is_built_in_short_steps_that_visit_each_entry_a_few_times() {
     const KEYS: u64 = 200_000;
     let mut store = filled(KEYS);
 
     let mut is_complete = false;
     while !is_complete {
-        let visited = visited_by(&mut store, |store| is_complete = store.extend_order());
+        let visited = visited_by(&mut store, |store| is_complete = store.extend_index());
         assert!(visited <= 1_000, "{visited} entries in one step");
     }
 
@@ -237,7 +237,7 @@ fn the_order_is_built_in_short_steps_that_visit_each_entry_a_few_times() {
 fn a_handful_of_keys_costs_the_same_in_any_map() {
     for count in [1_000, 30_000, 400_000] {
         let mut store = filled(count);
-        let _ = store.in_order();
+        let _ = store.indexed();
 
         for number in (0..count).step_by(count as usize / 50) {
             let prefix = format!("key/{number:07}/");
@@ -278,7 +278,7 @@ fn a_level_costs_the_same_however_many_keys_its_folders_hide() {
         for number in 0..count {
             let _ = store.put(&format!("top/{}/{number}", number % 3), Vec::new(), None, WALL_MS);
         }
-        let _ = store.in_order();
+        let _ = store.indexed();
 
         let separator = Some("/".to_owned());
         let listing = Listing { prefix: "top/".to_owned(), separator, after: None, limit: 10 };
@@ -297,7 +297,7 @@ fn a_page_of_very_many_large_folders_ends_early_and_the_next_goes_on() {
     for number in 0..200_000 {
         let _ = store.put(&format!("top/{:04}/{number}", number / 100), Vec::new(), None, WALL_MS);
     }
-    let _ = store.in_order();
+    let _ = store.indexed();
 
     let separator = Some("/".to_owned());
     let mut listing = Listing { prefix: "top/".to_owned(), separator, after: None, limit: 10_000 };
@@ -314,7 +314,7 @@ fn a_page_of_very_many_large_folders_ends_early_and_the_next_goes_on() {
 #[test]
 fn deleted_keys_cost_a_reader_nothing() {
     let mut store = filled(50_000);
-    let _ = store.in_order();
+    let _ = store.indexed();
 
     let deleting = visited_by(&mut store, |store| {
         assert_eq!(
@@ -334,7 +334,7 @@ fn deleted_keys_cost_a_reader_nothing() {
 fn all_pages_and_a_whole_feed_visit_each_entry_about_once() {
     for count in [10_000, 200_000] {
         let mut store = filled(count);
-        let _ = store.in_order();
+        let _ = store.indexed();
 
         let listed = visited_by(&mut store, |store| {
             for page in 0..count / 1_000 {

@@ -29,22 +29,22 @@ const MAX_JOINED_KEYS: usize = MAX_RANGE_KEYS * 3 / 4;
 const ENTRIES_PER_STEP: usize = 256;
 
 /// The *bound* at which a range starts is copied from a key, and stays when that key is deleted. If
-/// all bounds together take more than the quota divided by this number, the order is discarded, and
+/// all bounds together take more than the quota divided by this number, the index is discarded, and
 /// built anew when it is next needed. The bounds of a new order always take less.
 const QUOTA_PER_BOUND_BYTE: u64 = 8;
 
 /// Sorts after every character, since UTF-8 never uses this byte.
 const AFTER_ALL_TEXT: u8 = 0xff;
 
-pub struct Order {
+pub struct SortedIndex {
     extent: Extent,
     ranges: Ranges,
     max_bound_bytes: u64,
-    /// How many entries were read to build the order, to keep it up, or by its readers.
+    /// How many entries were read to build the index, to keep it up, or by its readers.
     visited: Cell<u64>,
 }
 
-/// How far the build has come: which keys are in the order.
+/// How far the build has come: which keys are in the index.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Extent {
     /// The keys whose hash is less than this one.
@@ -56,7 +56,7 @@ impl Extent {
     const NOTHING: Self = Self::Below(0);
 }
 
-impl Order {
+impl SortedIndex {
     /// An order whose build has not begun. Until it does, changes cost nothing.
     pub fn new(max_store_bytes: u64) -> Self {
         Self {
@@ -71,7 +71,7 @@ impl Order {
         self.visited.get()
     }
 
-    /// Takes one step of the build, if there is one left. Returns whether the order has all keys.
+    /// Takes one step of the build, if there is one left. Returns whether the index has all keys.
     pub fn extend(&mut self, shards: &Shards) -> bool {
         let step_ends_at = self.visited() + ENTRIES_PER_STEP as u64;
         while let Extent::Below(first_hash) = self.extent {
@@ -109,7 +109,7 @@ impl Order {
         };
 
         // A split reads a range's keys from the tables, so it has to wait until the whole slice is
-        // in the order.
+        // in the index.
         for entry in in_overfull_ranges {
             self.make_room(shards, entry.key_bytes());
         }
@@ -290,7 +290,7 @@ impl<'a> Span<'a> {
 /// An iterator over the values of a span, in the order of their keys. It reads one range at a time,
 /// and mixes in the defaults.
 pub struct Walk<'a> {
-    order: &'a Order,
+    sorted_index: &'a SortedIndex,
     shards: &'a Shards,
     span: Span<'a>,
     /// Values that have expired by this time are left out.
@@ -306,7 +306,7 @@ pub struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     pub(super) fn new(
-        order: &'a Order,
+        sorted_index: &'a SortedIndex,
         shards: &'a Shards,
         defaults: &'a Defaults,
         span: Span<'a>,
@@ -314,12 +314,12 @@ impl<'a> Walk<'a> {
     ) -> Self {
         let start = span.prefix.max(span.after.unwrap_or_default());
         Self {
-            order,
+            sorted_index,
             shards,
             span,
             now_ms,
             skipped: None,
-            next_range: Some(order.ranges.find(start)),
+            next_range: Some(sorted_index.ranges.find(start)),
             values: Vec::with_capacity(MAX_RANGE_KEYS),
             defaults: span.within(defaults.sorted()),
         }
@@ -334,13 +334,13 @@ impl<'a> Walk<'a> {
         self.values.truncate(self.values.partition_point(|entry| !is_inside(entry)));
 
         let Some(next_range) = self.next_range.filter(|_| self.values.is_empty()) else { return };
-        let last_range_of_folder = self.order.ranges.find(&end_of_prefix(folder));
+        let last_range_of_folder = self.sorted_index.ranges.find(&end_of_prefix(folder));
         self.next_range = Some(next_range.max(last_range_of_folder));
     }
 
     /// The next stored value. Reads further ranges until it finds one.
     fn peek_value(&mut self) -> Option<&'a Entry> {
-        let Self { order, shards, span, now_ms, skipped, .. } = *self;
+        let Self { sorted_index, shards, span, now_ms, skipped, .. } = *self;
         let is_wanted = |entry: &Entry| {
             let is_skipped = |folder: &str| entry.key_bytes().starts_with(folder.as_bytes());
             span.contains(entry) && entry.has_value(now_ms) && !skipped.is_some_and(is_skipped)
@@ -348,14 +348,14 @@ impl<'a> Walk<'a> {
 
         while self.values.is_empty() {
             let place = self.next_range?;
-            order.read_sorted(shards, place, &is_wanted, &mut self.values);
+            sorted_index.read_sorted(shards, place, &is_wanted, &mut self.values);
             self.values.reverse();
 
             // The next range starts at `end`, which sorts after the bare prefix. Unless `end` has
             // the prefix, it also sorts after all keys with the prefix, and the walk is over.
-            let (_, end) = order.ranges.bounds(place);
+            let (_, end) = sorted_index.ranges.bounds(place);
             let goes_on = end.is_some_and(|end| end.starts_with(span.prefix));
-            self.next_range = if goes_on { order.ranges.next(place) } else { None };
+            self.next_range = if goes_on { sorted_index.ranges.next(place) } else { None };
         }
         self.values.last().copied()
     }
@@ -422,43 +422,43 @@ mod tests {
 
     const QUOTA: u64 = 1 << 20;
 
-    fn put(order: &mut Order, shards: &mut Shards, key: &str) {
+    fn put(sorted_index: &mut SortedIndex, shards: &mut Shards, key: &str) {
         let entry = Entry::lasting(key, Version::new(1, 2, 3), []);
-        order.note_change(shards, key_hash(key), None, Some(&entry));
+        sorted_index.note_change(shards, key_hash(key), None, Some(&entry));
         shards.replace(key_hash(key), entry);
     }
 
     #[test]
     fn the_bounds_of_keys_that_are_gone_do_not_pile_up() {
         let mut shards = Shards::new(1, QUOTA);
-        let mut order = Order::new(QUOTA);
+        let mut sorted_index = SortedIndex::new(QUOTA);
         let mut was_discarded = false;
 
         // In each round, long keys cause a split with a long bound. They are then removed, but
         // short keys on both sides keep the two ranges from being joined.
         for round in 0..60 {
-            while !order.extend(&shards) {}
+            while !sorted_index.extend(&shards) {}
             let long_key = |number| format!("{round:02}/m{}{number:02}", "-".repeat(5_000));
             for number in 0..65 {
-                put(&mut order, &mut shards, &long_key(number));
+                put(&mut sorted_index, &mut shards, &long_key(number));
             }
             for number in 0..25 {
-                put(&mut order, &mut shards, &format!("{round:02}/a{number}"));
-                put(&mut order, &mut shards, &format!("{round:02}/z{number}"));
+                put(&mut sorted_index, &mut shards, &format!("{round:02}/a{number}"));
+                put(&mut sorted_index, &mut shards, &format!("{round:02}/z{number}"));
             }
             for key in (0..65).map(long_key) {
                 let old = shards.remove(key_hash(&key), key.as_bytes());
-                order.note_change(&shards, key_hash(&key), old.as_ref(), None);
+                sorted_index.note_change(&shards, key_hash(&key), old.as_ref(), None);
             }
 
-            assert!(order.ranges.bound_bytes() as u64 <= QUOTA / 8);
-            was_discarded |= order.extent != Extent::All;
+            assert!(sorted_index.ranges.bound_bytes() as u64 <= QUOTA / 8);
+            was_discarded |= sorted_index.extent != Extent::All;
         }
         assert!(was_discarded);
 
-        while !order.extend(&shards) {}
+        while !sorted_index.extend(&shards) {}
         let no_defaults = Defaults::default();
-        let walk = Walk::new(&order, &shards, &no_defaults, Span::new("", None), 1);
+        let walk = Walk::new(&sorted_index, &shards, &no_defaults, Span::new("", None), 1);
         assert_eq!(walk.count(), 60 * 50);
     }
 }
