@@ -6,8 +6,8 @@
 //! finished an exchange. The gossip thread does the remaining work.
 
 use crate::core::gossip::{
-    Call, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus, Now, Orders,
-    Outcome, Scheduler, SyncPoint,
+    Call, Effects, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus,
+    Now, Outcome, Scheduler, SyncPoint,
 };
 use crate::core::push::{Batch, Outbox};
 use crate::core::store::Store;
@@ -70,24 +70,24 @@ impl Links {
 
         let Some(mut state) = self.lock_or_leave_to_gossip() else { return };
         let LinkState { gossip, host } = &mut *state;
-        let orders = gossip.send_writes(host);
-        self.carry_out_and_unlock(state, orders);
+        let effects = gossip.send_writes(host);
+        self.carry_out_and_unlock(state, effects);
     }
 
     /// Calls the peers that have yet to confirm what writes are waiting for.
     pub fn ask_for_confirmations(&self) {
         let Some(mut state) = self.lock_or_leave_to_gossip() else { return };
         let LinkState { gossip, host } = &mut *state;
-        let orders = gossip.run(host);
-        self.carry_out_and_unlock(state, orders);
+        let effects = gossip.run(host);
+        self.carry_out_and_unlock(state, effects);
     }
 
     /// Passes on the pushes that has just been read.
     pub fn pass_on(&self) {
         let mut state = self.lock();
         let LinkState { gossip, host } = &mut *state;
-        let orders = gossip.pass_on(host);
-        self.carry_out_and_unlock(state, orders);
+        let effects = gossip.pass_on(host);
+        self.carry_out_and_unlock(state, effects);
     }
 
     /// Records how a call has ended. Returns a call for the same thread to make next, if any is due.
@@ -97,9 +97,9 @@ impl Links {
 
         let mut state = self.lock();
         let LinkState { gossip, host } = &mut *state;
-        let mut orders = gossip.run(host);
-        let own_call = orders.calls.pop();
-        self.carry_out_and_unlock(state, orders);
+        let mut effects = gossip.run(host);
+        let own_call = effects.calls.pop();
+        self.carry_out_and_unlock(state, effects);
 
         // Nobody waits for an unlisted pod that fails, and one may stand in for a listed pod.
         if has_failed {
@@ -116,10 +116,10 @@ impl Links {
         // `Relaxed` is enough. If a write comes too late for this run, its thread has locked the
         // store after us. So it sees the cleared flag, and sends the write itself.
         self.is_left_to_gossip.store(false, Relaxed);
-        let orders = gossip.run(host);
-        let wake_at_ms = gossip.plan_sleep(&orders, self.node.uptime_ms());
+        let effects = gossip.run(host);
+        let wake_at_ms = gossip.plan_sleep(&effects, self.node.uptime_ms());
 
-        self.carry_out_and_unlock(state, orders);
+        self.carry_out_and_unlock(state, effects);
         wake_at_ms
     }
 
@@ -143,24 +143,24 @@ impl Links {
     }
 
     /// Tells the other threads what the loop has found, and starts the calls that it asks for.
-    fn carry_out_and_unlock(&self, mut state: MutexGuard<'_, LinkState>, orders: Orders) {
+    fn carry_out_and_unlock(&self, mut state: MutexGuard<'_, LinkState>, effects: Effects) {
         let node = &*self.node;
-        node.publish_readiness(orders.ready);
-        if orders.has_degraded_changed {
+        node.publish_readiness(effects.ready);
+        if effects.has_degraded_changed {
             node.publish_degraded();
         }
         node.is_resting.store(state.gossip.is_resting(), Relaxed);
         if state.gossip.holds_writes() {
             self.is_left_to_gossip.store(true, Relaxed);
         }
-        if orders.needs_push_event {
+        if effects.needs_push_event {
             node.has_sent_push_event.store(false, Relaxed);
         }
-        if orders.are_look_ups_due {
+        if effects.are_look_ups_due {
             node.look_up_rescheduled.notify_all();
         }
 
-        if orders.have_members_changed {
+        if effects.have_members_changed {
             // An address that DNS has dropped may be given to another pod.
             let addresses = node.state().members.addresses();
             state.host.kept.set_peers(&addresses);
@@ -168,14 +168,14 @@ impl Links {
             node.recheck_confirmations();
         }
 
-        let must_wake_gossip = state.gossip.shorten_sleep(&orders);
+        let must_wake_gossip = state.gossip.shorten_sleep(&effects);
         drop(state);
         if must_wake_gossip {
             node.send_event(Event::Changed);
         }
 
         let Some(callers) = self.callers.get() else { return };
-        for call in orders.calls {
+        for call in effects.calls {
             callers.run(call);
         }
     }

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 #[derive(Debug)]
 pub enum Event {
     /// The map has changed, by a write or by pushes. Further changes need no event until
-    /// [`Orders::needs_push_event`](super::Orders::needs_push_event) says so.
+    /// [`Effects::needs_push_event`](super::Effects::needs_push_event) says so.
     Push,
     /// Only wakes the scheduler, since one of its inputs has changed: the members, who waits for
     /// them, or the outbox.

@@ -88,7 +88,7 @@ pub struct LinkClosed;
 
 /// What is left for the host to do after it has run the loop.
 #[must_use]
-pub struct Orders {
+pub struct Effects {
     pub calls: Vec<Call>,
     /// Set if the node has just become ready.
     pub ready: Option<Ready>,
@@ -128,19 +128,19 @@ impl GossipLoop {
     }
 
     /// Sends the local writes, unless they come so fast that they had better travel together.
-    pub fn send_writes(&mut self, host: &mut impl GossipHost) -> Orders {
+    pub fn send_writes(&mut self, host: &mut impl GossipHost) -> Effects {
         self.send_unless_held(host);
-        self.orders_after_sending(host)
+        self.effects_after_sending(host)
     }
 
     /// Forwards the pushes that has just been read, without batching: the writer has batched it
     /// already if that was needed.
-    pub fn pass_on(&mut self, host: &mut impl GossipHost) -> Orders {
+    pub fn pass_on(&mut self, host: &mut impl GossipHost) -> Effects {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| self.outbox.poll_peers_to_push_to(store, now_ms));
 
         self.send_to_each(host, peers);
-        self.orders_after_sending(host)
+        self.effects_after_sending(host)
     }
 
     /// Sends a peer its pushes before an exchange takes over its link, so that the exchange finds the
@@ -228,7 +228,7 @@ impl GossipLoop {
     }
 
     /// The whole loop has to run only if some pushes have found no link.
-    fn orders_after_sending(&mut self, host: &mut impl GossipHost) -> Orders {
+    fn effects_after_sending(&mut self, host: &mut impl GossipHost) -> Effects {
         let needs_call = self.outbox.has_unserved()
             && host.with_state(|state| want_unserved(&mut state.members, &mut self.outbox));
         if needs_call {
@@ -238,7 +238,7 @@ impl GossipLoop {
         let awaits_ack = self.outbox.unanswered().next().is_some();
         let check_at_ms = awaits_ack.then(|| host.uptime_ms() + MIN_TIMEOUT_MS);
         let timers = [check_at_ms, self.send_at_ms()];
-        Orders::until(timers.into_iter().flatten().min().unwrap_or(u64::MAX))
+        Effects::until(timers.into_iter().flatten().min().unwrap_or(u64::MAX))
     }
 
     /// When to send, even without a new update.
@@ -260,8 +260,8 @@ impl GossipLoop {
 // The whole loop.
 impl GossipLoop {
     /// Runs the loop once: takes in what has happened, sends pushes, and chooses whom to call.
-    pub fn run(&mut self, host: &mut impl GossipHost) -> Orders {
-        let mut orders = Orders::until(u64::MAX);
+    pub fn run(&mut self, host: &mut impl GossipHost) -> Effects {
+        let mut effects = Effects::until(u64::MAX);
         let now_ms = host.uptime_ms();
 
         // The answers on links are read first, since the scheduler decides which are overdue.
@@ -273,7 +273,7 @@ impl GossipLoop {
         }
 
         let events = host.take_events();
-        host.with_state(|state| self.take_in(events, state, &mut orders, now_ms));
+        host.with_state(|state| self.take_in(events, state, &mut effects, now_ms));
 
         self.send_unless_held(host);
 
@@ -282,16 +282,16 @@ impl GossipLoop {
         let awaited = host.awaited();
         host.with_state(|state| {
             self.follow_waiting(state, drained_revision, awaited, now_ms);
-            self.choose_calls(state, &mut orders, now_ms);
+            self.choose_calls(state, &mut effects, now_ms);
         });
-        orders
+        effects
     }
 
     fn take_in(
         &mut self,
         events: Vec<Event>,
         state: &mut GossipState,
-        orders: &mut Orders,
+        effects: &mut Effects,
         now_ms: u64,
     ) {
         self.last_complete = state.rejoin.last_complete;
@@ -301,11 +301,11 @@ impl GossipLoop {
         for event in events {
             self.scheduler.handle(event, members, outbox, now_ms);
         }
-        orders.have_members_changed = self.scheduler.follow_members(members, outbox, now_ms);
+        effects.have_members_changed = self.scheduler.follow_members(members, outbox, now_ms);
 
         let was_degraded = state.lifecycle.degraded_cause().is_some();
-        orders.ready = state.poll_readiness(now_ms);
-        orders.has_degraded_changed = state.lifecycle.degraded_cause().is_some() != was_degraded;
+        effects.ready = state.poll_readiness(now_ms);
+        effects.has_degraded_changed = state.lifecycle.degraded_cause().is_some() != was_degraded;
 
         // A degraded node does not rest, since only its own calls bring the evidence that it has
         // the map. A node without room for the map calls only for the deletion reports that it still needs.
@@ -341,21 +341,21 @@ impl GossipLoop {
         self.scheduler.follow_waiting(waiting, sync_point, members, now_ms);
     }
 
-    fn choose_calls(&mut self, state: &mut GossipState, orders: &mut Orders, now_ms: u64) {
+    fn choose_calls(&mut self, state: &mut GossipState, effects: &mut Effects, now_ms: u64) {
         let GossipState { members, lifecycle, .. } = state;
         let knew_of_push = self.scheduler.knows_of_push();
         let scheduled_ms = loop {
             match self.scheduler.step(members, &mut self.outbox, now_ms) {
-                Action::Exchange { peer, kind } => orders.calls.push(Call { peer, kind }),
+                Action::Exchange { peer, kind } => effects.calls.push(Call { peer, kind }),
                 Action::WaitUntil(time_ms) => break time_ms,
             }
         };
-        orders.needs_push_event = knew_of_push && !self.scheduler.knows_of_push();
-        orders.are_look_ups_due = members.discovery.take_rescheduled();
+        effects.needs_push_event = knew_of_push && !self.scheduler.knows_of_push();
+        effects.are_look_ups_due = members.discovery.take_rescheduled();
 
         let ready_ms = lifecycle.ready_in_ms(members, now_ms).map(|left_ms| now_ms + left_ms);
         let timers = [ready_ms, self.send_at_ms()];
-        orders.next_run_ms = timers.into_iter().flatten().fold(scheduled_ms, u64::min);
+        effects.next_run_ms = timers.into_iter().flatten().fold(scheduled_ms, u64::min);
     }
 
     /// Whether the rounds are further apart than configured.
@@ -364,21 +364,21 @@ impl GossipLoop {
     }
 
     /// For the gossip thread, after it has run the loop: records and returns when it wakes up next.
-    pub fn plan_sleep(&mut self, orders: &Orders, now_ms: u64) -> u64 {
-        self.gossip_wakes_at_ms = orders.next_run_ms.min(now_ms + MAX_SLEEP_MS);
+    pub fn plan_sleep(&mut self, effects: &Effects, now_ms: u64) -> u64 {
+        self.gossip_wakes_at_ms = effects.next_run_ms.min(now_ms + MAX_SLEEP_MS);
         self.gossip_wakes_at_ms
     }
 
     /// Returns whether the gossip thread would sleep too long for these orders, and must be woken.
     /// That costs as much as sending the pushes.
-    pub fn shorten_sleep(&mut self, orders: &Orders) -> bool {
-        let is_earlier = orders.next_run_ms < self.gossip_wakes_at_ms;
-        self.gossip_wakes_at_ms = self.gossip_wakes_at_ms.min(orders.next_run_ms);
+    pub fn shorten_sleep(&mut self, effects: &Effects) -> bool {
+        let is_earlier = effects.next_run_ms < self.gossip_wakes_at_ms;
+        self.gossip_wakes_at_ms = self.gossip_wakes_at_ms.min(effects.next_run_ms);
         is_earlier
     }
 }
 
-impl Orders {
+impl Effects {
     /// Nothing to do before this time.
     fn until(next_run_ms: u64) -> Self {
         Self {

@@ -47,7 +47,7 @@ pub use deletion::Deletion;
 pub use discovery::{Discovery, Environment, NameKind, Resolution, dns_lag_ms};
 pub use drain::{Drain, DrainPhase, Exit};
 pub use events::{Event, Outcome};
-pub use gossip_loop::{Batching, Call, GossipHost, GossipLoop, LinkClosed, LinkStatus, Orders};
+pub use gossip_loop::{Batching, Call, Effects, GossipHost, GossipLoop, LinkClosed, LinkStatus};
 pub use group::LargerPod;
 pub use isolation::{Epoch, HEARTBEAT_MS, Halted, Halts, Now};
 pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};

@@ -4,11 +4,11 @@
 use super::links::Host;
 use super::node::Notice;
 use super::{Event, Simulator};
-use gossip_sidecar::{Call, Failure, GossipLoop, Orders, Outcome};
+use gossip_sidecar::{Call, Effects, Failure, GossipLoop, Outcome};
 use std::net::SocketAddr;
 
 /// One of the things that the loop can do.
-type Task = fn(&mut GossipLoop, &mut Host<'_>) -> Orders;
+type Task = fn(&mut GossipLoop, &mut Host<'_>) -> Effects;
 
 impl Simulator {
     /// The gossip thread wakes up, and goes to sleep again.
@@ -18,14 +18,14 @@ impl Simulator {
         }
 
         let uptime_ms = self.uptime_ms(node);
-        let (orders, wake_at_ms) = self.with_loop(node, |gossip, host| {
-            let orders = gossip.run(host);
-            let wake_at_ms = gossip.plan_sleep(&orders, uptime_ms);
-            (orders, wake_at_ms)
+        let (effects, wake_at_ms) = self.with_loop(node, |gossip, host| {
+            let effects = gossip.run(host);
+            let wake_at_ms = gossip.plan_sleep(&effects, uptime_ms);
+            (effects, wake_at_ms)
         });
         assert!(wake_at_ms > uptime_ms, "node {node} waits for the past: a busy loop");
 
-        self.carry_out(node, orders);
+        self.carry_out(node, effects);
         self.purge_what_is_due(node);
         self.sleep(node, wake_at_ms);
         self.recheck_confirmations(node);
@@ -86,13 +86,13 @@ impl Simulator {
             return;
         }
 
-        let (orders, must_wake_gossip) = self.with_loop(node, |gossip, host| {
-            let orders = task(gossip, host);
-            let must_wake_gossip = gossip.shorten_sleep(&orders);
-            (orders, must_wake_gossip)
+        let (effects, must_wake_gossip) = self.with_loop(node, |gossip, host| {
+            let effects = task(gossip, host);
+            let must_wake_gossip = gossip.shorten_sleep(&effects);
+            (effects, must_wake_gossip)
         });
 
-        self.carry_out(node, orders);
+        self.carry_out(node, effects);
         if must_wake_gossip {
             self.run_gossip(node);
         }
@@ -110,16 +110,16 @@ impl Simulator {
         result
     }
 
-    fn carry_out(&mut self, node: usize, orders: Orders) {
-        self.check_readiness(node, orders.ready);
-        if orders.needs_push_event {
+    fn carry_out(&mut self, node: usize, effects: Effects) {
+        self.check_readiness(node, effects.ready);
+        if effects.needs_push_event {
             self.nodes[node].has_sent_push_notice = false;
         }
-        if orders.are_look_ups_due {
+        if effects.are_look_ups_due {
             self.schedule_look_up(node);
         }
 
-        for Call { peer, kind } in orders.calls {
+        for Call { peer, kind } in effects.calls {
             self.call(node, peer, kind);
         }
     }
