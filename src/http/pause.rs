@@ -21,13 +21,13 @@ pub enum Pause {
 
 /// How much a session may do now. While its worker is busy, long work has to queue.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Turn {
+pub enum TimeSlice {
     Short,
     Long,
 }
 
-impl Turn {
-    /// Pauses a short turn before long work.
+impl TimeSlice {
+    /// Pauses a short time slice before long work.
     pub fn allow(self, is_long: impl FnOnce() -> bool) -> Result<(), Pause> {
         if self == Self::Short && is_long() { Err(Pause::Others) } else { Ok(()) }
     }

@@ -12,13 +12,13 @@ use crate::api::{
 };
 use crate::core::store::{IndexedStore, Scope, Topic, WakeAt};
 use crate::http::connection::HttpConnection;
-use crate::http::pause::{Interrupt, Pause, Turn};
+use crate::http::pause::{Interrupt, Pause, TimeSlice};
 use crate::http::request::RequestWait;
 use crate::http::watch::{Watch, Watched};
 use crate::node::{LockedStore, Node, wall_ms};
 use std::sync::Arc;
 
-/// A read of more keys or more bytes needs a long turn.
+/// A read of more keys or more bytes needs a long time slice.
 const SHORT_READ_KEYS: usize = 128;
 const SHORT_READ_BYTES: usize = 64 * 1024;
 
@@ -27,7 +27,7 @@ pub struct ReadHandler<'a> {
     node: &'a Arc<Node>,
     connection: &'a mut HttpConnection,
     wait: &'a mut RequestWait,
-    turn: Turn,
+    time_slice: TimeSlice,
     /// How many changes the store had counted when a blocking query read it. The wait begins at
     /// this count, and so misses no change.
     changes: u64,
@@ -48,7 +48,7 @@ enum ReadAgain {
     WithMemory {
         bytes: usize,
     },
-    /// The read needs a long turn, or the keys are not sorted yet. Each try sorts a part of them.
+    /// The read needs a long time slice, or the keys are not sorted yet. Each try sorts a part of them.
     After(Pause),
 }
 
@@ -69,9 +69,9 @@ impl<'r> ReadHandler<'r> {
         node: &'r Arc<Node>,
         connection: &'r mut HttpConnection,
         wait: &'r mut RequestWait,
-        turn: Turn,
+        time_slice: TimeSlice,
     ) -> Self {
-        Self { node, connection, wait, turn, changes: 0 }
+        Self { node, connection, wait, time_slice, changes: 0 }
     }
 
     /// Reads one key or several. `labels` are the media types that the client accepts for a value,
@@ -139,7 +139,7 @@ impl<'r> ReadHandler<'r> {
             if hides_keys {
                 return Ok(Response::starting());
             }
-            reader.turn.allow(|| is_long_page(store.indexed(), listing))?;
+            reader.time_slice.allow(|| is_long_page(store.indexed(), listing))?;
 
             let allocate = &mut |bytes| reader.try_allocate(bytes);
             Ok(api::list(store.indexed(), listing, format, preconditions, allocate, wall_ms())?)
@@ -168,7 +168,7 @@ impl<'r> ReadHandler<'r> {
         is_blocking: bool,
     ) -> Result<Response, ReadAgain> {
         let node = self.node;
-        let turn = self.turn;
+        let time_slice = self.time_slice;
         let limits = SizeLimits {
             page_bytes: MAX_PAGE_BYTES.min(node.config.max_response_bytes() / 2),
             response_bytes: node.memory.budget.response_bytes as usize,
@@ -203,7 +203,7 @@ impl<'r> ReadHandler<'r> {
             store.changes.expect_watcher(query.scope());
         }
 
-        turn.allow(|| is_long_page(store.indexed(), &query.listing))?;
+        time_slice.allow(|| is_long_page(store.indexed(), &query.listing))?;
         Ok(query.page(store.indexed(), limits, &names, allocate, wall_ms())?)
     }
 
@@ -238,7 +238,7 @@ impl<'r> ReadHandler<'r> {
 
             let mut store = lock_indexed(node)?;
             let prefix = &node.config.flags_prefix;
-            reader.turn.allow(|| has_many_keys(store.indexed(), prefix, None, usize::MAX))?;
+            reader.time_slice.allow(|| has_many_keys(store.indexed(), prefix, None, usize::MAX))?;
 
             Ok(flags::evaluate_all(
                 store.indexed(),
@@ -268,7 +268,7 @@ impl<'r> ReadHandler<'r> {
                 Ok(response) => return Ok(response),
                 Err(ReadAgain::After(pause)) => return Err(pause.into()),
                 Err(ReadAgain::WithMemory { bytes }) => {
-                    self.turn.allow(|| bytes > SHORT_READ_BYTES)?;
+                    self.time_slice.allow(|| bytes > SHORT_READ_BYTES)?;
                     self.connection.response_memory().reserve(bytes)?;
                 }
             }
@@ -308,7 +308,7 @@ impl<'r> ReadHandler<'r> {
 
     fn try_allocate(&mut self, bytes: usize) -> Option<Vec<u8>> {
         let memory = self.connection.response_memory();
-        self.turn.allow(|| bytes > SHORT_READ_BYTES.max(memory.room())).ok()?;
+        self.time_slice.allow(|| bytes > SHORT_READ_BYTES.max(memory.room())).ok()?;
         memory.try_allocate(bytes)
     }
 }
@@ -319,7 +319,7 @@ fn is_long_page(store: IndexedStore<'_>, listing: &Listing) -> bool {
     has_many_keys(store, &listing.prefix, listing.after.as_deref(), limit)
 }
 
-/// Whether work on up to `limit` keys with the prefix needs a long turn.
+/// Whether work on up to `limit` keys with the prefix needs a long time slice.
 pub fn has_many_keys(
     store: IndexedStore<'_>,
     prefix: &str,

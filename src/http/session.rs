@@ -7,7 +7,7 @@ use crate::api::Response;
 use crate::http::connection::{Buffers, HttpConnection, INPUT_BYTES, Unsent};
 use crate::http::feed_sender::FeedSender;
 use crate::http::handler::{self, Server};
-use crate::http::pause::{Interrupt, Pause, Turn};
+use crate::http::pause::{Interrupt, Pause, TimeSlice};
 use crate::http::reports;
 use crate::http::request::{Request, reserve_for_operation};
 use crate::http::watch::Watch;
@@ -33,7 +33,7 @@ pub struct HttpSession {
     /// See [`Accepted::counts`].
     _counts: [Counted; 2],
     /// That of the current run.
-    turn: Turn,
+    time_slice: TimeSlice,
     /// When the head of the current request was complete.
     request_began: Instant,
     /// The worker's buffer for a key, during a run.
@@ -68,15 +68,20 @@ impl HttpSession {
             state: RequestState::Unadmitted,
             place: connections.place(id),
             _counts: counts,
-            turn: Turn::Short,
+            time_slice: TimeSlice::Short,
             request_began: Instant::now(),
             key_buffer: String::new(),
         }
     }
 
     /// Serves requests until the session has to pause. Returns `None` once it has ended.
-    pub fn run(&mut self, server: &Server, buffers: &mut Buffers, turn: Turn) -> Option<Pause> {
-        self.turn = turn;
+    pub fn run(
+        &mut self,
+        server: &Server,
+        buffers: &mut Buffers,
+        time_slice: TimeSlice,
+    ) -> Option<Pause> {
+        self.time_slice = time_slice;
         if let RequestState::ReadingBody(request) | RequestState::Handling(request) =
             &mut self.state
         {
@@ -192,7 +197,7 @@ impl HttpSession {
             None => {}
         }
 
-        match &mut handler::handle(server, &mut self.connection, request, self.turn) {
+        match &mut handler::handle(server, &mut self.connection, request, self.time_slice) {
             Ok(response) | Err(Interrupt::Refused(response)) => {
                 self.respond(node, request, response)
             }

@@ -9,7 +9,7 @@ use crate::api::status_page::{self as page, MAX_HTML_BYTES, MAX_LATEST, Overview
 use crate::api::{Response, room};
 use crate::config::VERSION;
 use crate::http::connection::HttpConnection;
-use crate::http::pause::{Interrupt, Pause, Turn};
+use crate::http::pause::{Interrupt, Pause, TimeSlice};
 use crate::http::reads::lock_if_arrived;
 use crate::node::{self, LockedStore, Node, wall_ms};
 use crate::sys::sync::lock;
@@ -18,9 +18,9 @@ pub fn respond(
     node: &Node,
     view: &View,
     connection: &mut HttpConnection,
-    turn: Turn,
+    time_slice: TimeSlice,
 ) -> Result<Response, Interrupt> {
-    turn.allow(|| *view != View::Front)?;
+    time_slice.allow(|| *view != View::Front)?;
 
     // The reservation is kept during the pauses.
     let memory = connection.response_memory();

@@ -11,7 +11,7 @@
 use crate::http::acceptor::{ClientAcceptor, FIRST_LISTENER_TOKEN, report_near_limit};
 use crate::http::connection::Buffers;
 use crate::http::handler::Server;
-use crate::http::pause::{Pause, Turn};
+use crate::http::pause::{Pause, TimeSlice};
 use crate::http::session::HttpSession;
 use crate::node::memory::SHORT_SILENCE;
 use crate::node::{Accepted, Counter, SessionId};
@@ -176,12 +176,15 @@ impl Worker {
             // Mostly only one session is runnable, and the clock need not be read again.
             let is_slice_over = index > 0 && Instant::now() >= slice_ends;
             let is_busy = is_slice_over || !self.backlog.is_empty();
-            self.run_session(self.runnable[index], if is_busy { Turn::Short } else { Turn::Long });
+            self.run_session(
+                self.runnable[index],
+                if is_busy { TimeSlice::Short } else { TimeSlice::Long },
+            );
         }
         self.runnable.clear();
     }
 
-    /// Gives long turns to the sessions that have waited longest, for one time slice.
+    /// Gives long time slices to the sessions that have waited longest, for one time slice.
     fn run_backlog(&mut self) {
         if self.backlog.is_empty() {
             return;
@@ -190,18 +193,19 @@ impl Worker {
         let slice_began = Instant::now();
         for _ in 0..self.backlog.len() {
             let Some(token) = self.backlog.pop_front() else { return };
-            self.run_session(token, Turn::Long);
+            self.run_session(token, TimeSlice::Long);
             if slice_began.elapsed() >= TIME_SLICE {
                 return;
             }
         }
     }
 
-    fn run_session(&mut self, token: usize, turn: Turn) {
+    fn run_session(&mut self, token: usize, time_slice: TimeSlice) {
         let Some(slot) = &mut self.slots[token] else { return };
 
         // A panic costs only its connection, and the panic hook has logged it.
-        let run = AssertUnwindSafe(|| slot.session.run(&self.server, &mut self.buffers, turn));
+        let run =
+            AssertUnwindSafe(|| slot.session.run(&self.server, &mut self.buffers, time_slice));
         match catch_unwind(run) {
             Ok(Some(Pause::Others)) => self.backlog.push_back(token),
             Ok(Some(pause)) => self.suspend(token, pause),

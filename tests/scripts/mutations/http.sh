@@ -30,7 +30,7 @@ mutation "requests that pass a waiting one take what it needs" src/node/memory/q
 mutation "a page is read again while it waits for memory" src/http/handler.rs \
     'self.connection.response_memory().resume()?;' '' --test node_tests fairness::a_page
 mutation "long work never queues" src/http/worker.rs \
-    'if is_busy { Turn::Short }' 'if is_busy && false { Turn::Short }' --test node_tests fairness::a_short
+    'if is_busy { TimeSlice::Short }' 'if is_busy && false { TimeSlice::Short }' --test node_tests fairness::a_short
 mutation "a worker keeps all connections" src/node/workers.rs \
     'HAND_OVER_AT_LEAD: usize = 3' 'HAND_OVER_AT_LEAD: usize = 3000' --test node_tests fairness::connections
 mutation "a withdrawn token wakes nobody" src/daemon/reload.rs \
