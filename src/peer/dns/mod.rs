@@ -5,7 +5,7 @@
 mod resolver;
 mod system;
 mod etc_files;
-mod panel;
+mod nameserver_set;
 mod nameservers;
 mod message;
 

@@ -16,8 +16,10 @@
 use crate::core::gossip::Resolution;
 use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
 use crate::peer::dns::message::DnsReply;
+use crate::peer::dns::nameserver_set::{
+    HEAD_START, NameserverSet, Replies, RepliesByServer, has_addresses,
+};
 use crate::peer::dns::nameservers::Family;
-use crate::peer::dns::panel::{HEAD_START, Panel, Replies, RepliesByServer, has_addresses};
 use crate::peer::dns::system::{Platform, SystemResolver};
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -49,7 +51,7 @@ pub struct Resolver {
     platform: Arc<dyn Platform>,
     system: Arc<SystemResolver>,
     /// Follows what resolv.conf said at the last look-up.
-    panel: Arc<Panel>,
+    nameserver_set: Arc<NameserverSet>,
     answered_by: AnsweredBy,
     /// The indices of the nameservers that have had addresses for the name.
     informed_servers: Vec<usize>,
@@ -103,7 +105,7 @@ impl Resolver {
             name: name.to_owned(),
             port,
             system: Arc::new(SystemResolver::new(name, port, platform.clone())),
-            panel: Panel::new(SearchOrder::default(), platform.dns_port()),
+            nameserver_set: NameserverSet::new(SearchOrder::default(), platform.dns_port()),
             platform,
             answered_by: AnsweredBy::Nobody,
             informed_servers: Vec::new(),
@@ -178,7 +180,7 @@ impl Resolver {
     /// Forgets the nameserver if resolv.conf has changed: it may go on answering, wrongly.
     fn follow_resolv_conf(&mut self) {
         let order = SearchOrder::read(self.platform.open("/etc/resolv.conf"), &self.name);
-        if order == self.panel.order {
+        if order == self.nameserver_set.order {
             return;
         }
 
@@ -186,7 +188,7 @@ impl Resolver {
             self.answered_by = AnsweredBy::Nobody;
         }
         self.informed_servers.clear();
-        self.panel = Panel::new(order, self.platform.dns_port());
+        self.nameserver_set = NameserverSet::new(order, self.platform.dns_port());
     }
 
     fn find_in_hosts_file(&mut self) -> LookUpResult {
@@ -209,7 +211,7 @@ impl Resolver {
             self.fallback_uses += 1;
         }
 
-        let replies = self.panel.ask_one(name, server, self.own_family(own_ip));
+        let replies = self.nameserver_set.ask_one(name, server, self.own_family(own_ip));
         if !has_addresses(&replies) {
             return None;
         }
@@ -249,11 +251,11 @@ impl Resolver {
         report: &mut dyn FnMut(Resolution),
     ) -> LookUpResult {
         let own_family = self.own_family(own_ip);
-        let panel = self.panel.clone();
+        let nameserver_set = self.nameserver_set.clone();
         let mut failure: Option<Failure> = None;
 
-        for index in 0..panel.order.full_names.len() {
-            let replies = panel.ask(index, own_family, &mut |so_far| {
+        for index in 0..nameserver_set.order.full_names.len() {
+            let replies = nameserver_set.ask(index, own_family, &mut |so_far| {
                 if let Some((_, listing)) = first_with_addresses(so_far) {
                     report(self.combine_families(listing).into_resolution());
                 } else if so_far.iter().any(|replies| denial(replies, own_family).is_ok()) {

@@ -7,7 +7,7 @@ mutation "one nameserver's denial outweighs another's failure" src/peer/dns/reso
     'Ok(()) if self.should_know_name(server) =>' 'Ok(()) if server == server =>' --test node_tests resolver::a_failure
 mutation "one nameserver's failure outweighs the first one's denial" src/peer/dns/resolver.rs \
     'return server == 0;' 'return false;' --test node_tests resolver::a_failing_second
-mutation "a dead nameserver is waited for every time" src/peer/dns/panel.rs \
+mutation "a dead nameserver is waited for every time" src/peer/dns/nameserver_set.rs \
     ' && !seems_dead(questions, name, server)' '' --test node_tests resolver::a_dead_nameserver
 mutation "a lost query is not resent" src/peer/dns/nameservers.rs \
     'self.send_unanswered(socket, Edns::Offered)?;' '' --test node_tests resolver::a_nameserver_that_has_lost

@@ -24,7 +24,7 @@ pub type Replies = [DnsReply; 2];
 pub type RepliesByServer = [Option<Replies>];
 
 /// The nameservers of one version of resolv.conf, and the questions that have been put to them.
-pub struct Panel {
+pub struct NameserverSet {
     pub order: SearchOrder,
     port: u16,
     /// Indexed by the full name, and then by the server. Each has at most one thread.
@@ -38,11 +38,11 @@ struct Question {
     is_running: bool,
     /// Whether it had a reply the last time; `None` until it has ended once.
     was_answered: Option<bool>,
-    /// The replies that have come during the current call of [`Panel::ask`].
+    /// The replies that have come during the current call of [`NameserverSet::ask`].
     replies: Option<Replies>,
 }
 
-impl Panel {
+impl NameserverSet {
     pub fn new(order: SearchOrder, port: u16) -> Arc<Self> {
         let of_one_name = vec![Question::default(); order.servers.len()];
         let questions = Mutex::new(vec![of_one_name; order.full_names.len()]);
@@ -98,8 +98,8 @@ impl Panel {
         }
 
         // A single server holds up no other, and a pod that is out of threads has to wait.
-        let panel = self.clone();
-        let run = move || panel.run(name, server, needed);
+        let nameserver_set = self.clone();
+        let run = move || nameserver_set.run(name, server, needed);
         if self.order.servers.len() == 1 || supervise("nameserver", run).is_err() {
             self.run(name, server, needed);
         }
