@@ -5,7 +5,7 @@ use crate::harness::listen_settings;
 use crate::harness::process::Process;
 use crate::harness::wait::poll;
 use gossip_sidecar::client::map_target;
-use gossip_sidecar::sealing::Key;
+use gossip_sidecar::encryption::Key;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
@@ -58,7 +58,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node at `ip`, without waiting for it. With a key file it seals its exchanges.
+    /// Starts a node at `ip`, without waiting for it. With a key file it encrypts its exchanges.
     pub fn start(
         binary: &str,
         ip: Ipv4Addr,
@@ -134,7 +134,7 @@ impl DeadAddress {
     }
 }
 
-/// A file with a new key for sealed exchanges. It is removed when dropped.
+/// A file with a new key for encrypted exchanges. It is removed when dropped.
 pub struct KeyFile {
     path: PathBuf,
 }

@@ -9,13 +9,13 @@
 //! The options choose one of four benchmarks:
 //! - [`table`], the default: how long writes take to be on all nodes, beside Redis.
 //! - [`feeds`]: how long a record takes from its arrival at a node to the clients of its feeds.
-//! - [`sealed`]: what encryption adds.
+//! - [`encrypted`]: what encryption adds.
 //! - [`costs`]: what single writes, a storm of writes and doing nothing cost.
 
 mod options;
 mod table;
 mod feeds;
-mod sealed;
+mod encrypted;
 mod costs;
 mod cluster;
 mod load;
@@ -38,8 +38,8 @@ fn main() {
         table::measure(binary, &options.table_rates, seconds);
     } else if options.feeds > 0 {
         feeds::measure(binary, options.feeds, options.feed_rate, options.feed_seconds);
-    } else if let Some(rounds) = options.sealed_rounds {
-        sealed::measure(binary, rounds);
+    } else if let Some(rounds) = options.encrypted_rounds {
+        encrypted::measure(binary, rounds);
     } else {
         costs::measure(&options);
     }

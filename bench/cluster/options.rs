@@ -39,7 +39,7 @@ pub struct Options {
     pub feeds: usize,
     pub feed_rate: u64,
     pub feed_seconds: u64,
-    pub sealed_rounds: Option<usize>,
+    pub encrypted_rounds: Option<usize>,
     pub binary: String,
 }
 
@@ -59,7 +59,7 @@ impl Options {
             feeds: 0,
             feed_rate: 50,
             feed_seconds: 20,
-            sealed_rounds: None,
+            encrypted_rounds: None,
             binary: "target/release/gossip-sidecar".into(),
         };
 
@@ -78,7 +78,7 @@ impl Options {
                 Long("feeds") => options.feeds = parser.value()?.parse()?,
                 Long("rate") => options.feed_rate = parser.value()?.parse()?,
                 Long("seconds") => options.feed_seconds = parser.value()?.parse()?,
-                Long("sealed") => options.sealed_rounds = Some(parser.value()?.parse()?),
+                Long("sealed") => options.encrypted_rounds = Some(parser.value()?.parse()?),
                 Long("binary") => options.binary = parser.value()?.string()?,
                 Long("help") => {
                     print!("{HELP}");

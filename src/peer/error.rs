@@ -10,7 +10,7 @@ pub enum ExchangeError {
     Refused(Refusal),
     /// The peer violated the protocol; holds what was expected.
     Grammar(&'static str),
-    Seal(SealFailure),
+    Encryption(EncryptionFailure),
     Io(io::Error),
     /// The peer closed the connection without sending a byte, as TCP probes do.
     Closed,
@@ -21,14 +21,16 @@ impl ExchangeError {
     pub fn is_incompatible(&self) -> bool {
         match self {
             Self::Refused(refusal) => refusal.is_incompatible(),
-            Self::Grammar(_) | Self::Seal(SealFailure::Plain | SealFailure::Refused) => true,
+            Self::Grammar(_)
+            | Self::Encryption(EncryptionFailure::Plain | EncryptionFailure::Refused) => true,
             _ => false,
         }
     }
 
     /// Whether the peer is running, but its protocol, cluster or keys differ from ours.
     pub fn is_refusal(&self) -> bool {
-        self.is_incompatible() || matches!(self, Self::Refused(Refusal::Cluster) | Self::Seal(_))
+        self.is_incompatible()
+            || matches!(self, Self::Refused(Refusal::Cluster) | Self::Encryption(_))
     }
 
     /// Whether the peer closed the connection without a refusal.
@@ -51,7 +53,7 @@ impl fmt::Display for ExchangeError {
         match self {
             Self::Refused(refusal) => write!(f, "refused: {refusal}"),
             Self::Grammar(expected) => write!(f, "not the gossip protocol: expected {expected}"),
-            Self::Seal(failure) => write!(f, "refused: {failure}"),
+            Self::Encryption(failure) => write!(f, "refused: {failure}"),
             Self::Io(error) => write!(f, "failed: {error}"),
             Self::Closed => f.write_str("closed before the first byte"),
         }
@@ -61,8 +63,8 @@ impl fmt::Display for ExchangeError {
 /// A connection implements `Read` and `Write`, so its own failures arrive wrapped in an I/O error.
 impl From<io::Error> for ExchangeError {
     fn from(error: io::Error) -> Self {
-        match error.downcast::<SealFailure>() {
-            Ok(failure) => Self::Seal(failure),
+        match error.downcast::<EncryptionFailure>() {
+            Ok(failure) => Self::Encryption(failure),
             Err(error) => match error.downcast::<Refusal>() {
                 Ok(refusal) => Self::Refused(refusal),
                 Err(error) => Self::Io(error),
@@ -73,7 +75,7 @@ impl From<io::Error> for ExchangeError {
 
 /// What has gone wrong with the encryption of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SealFailure {
+pub enum EncryptionFailure {
     /// The caller does not encrypt, though it must.
     Plain,
     /// None of our keys decrypts the caller's first message.
@@ -86,7 +88,7 @@ pub enum SealFailure {
     Refused,
 }
 
-impl fmt::Display for SealFailure {
+impl fmt::Display for EncryptionFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Plain => "it is not encrypted, but GOSSIP_KEY_MODE requires encryption",
@@ -101,10 +103,10 @@ impl fmt::Display for SealFailure {
     }
 }
 
-impl std::error::Error for SealFailure {}
+impl std::error::Error for EncryptionFailure {}
 
-impl From<SealFailure> for io::Error {
-    fn from(failure: SealFailure) -> Self {
+impl From<EncryptionFailure> for io::Error {
+    fn from(failure: EncryptionFailure) -> Self {
         Self::other(failure)
     }
 }

@@ -10,8 +10,8 @@ use crate::core::wire::{
 use crate::node::Node;
 use crate::node::memory::{LargeRecordPermit, LargeRecordPermits};
 use crate::peer::connection::{Connection, SMALL_BUFFER_BYTES};
+use crate::peer::encryption::MAX_MESSAGE_BYTES;
 use crate::peer::error::ExchangeError;
-use crate::peer::sealing::MAX_MESSAGE_BYTES;
 use std::io::{self, BufRead, ErrorKind, Read};
 use std::ops::Range;
 use std::time::Duration;

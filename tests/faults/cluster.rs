@@ -14,7 +14,7 @@ use crate::target::Target;
 use crate::wire::{Faults, Link, Wire};
 use crate::{http, machine};
 use gossip_sidecar::client::map_target;
-use gossip_sidecar::sealing::Key;
+use gossip_sidecar::encryption::Key;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
@@ -49,7 +49,7 @@ pub struct Cluster {
     /// Where the logs and histories of failed scenarios are kept, if anywhere.
     pub evidence: Option<PathBuf>,
     pub setup: Setup,
-    /// The key of a sealed cluster.
+    /// The key of an encrypted cluster.
     pub key: Option<Key>,
     /// Whether the next scenario gets new processes even if it has the same setup.
     needs_restart: bool,
@@ -104,7 +104,7 @@ impl Cluster {
         self.kill_all()?;
         self.heal_dns();
         empty_all_volumes()?;
-        self.key = if setup == Setup::Sealed { Some(write_new_key()?) } else { None };
+        self.key = if setup == Setup::Encrypted { Some(write_new_key()?) } else { None };
 
         if setup.has_absences() {
             self.start_first_alone()?;
@@ -182,7 +182,7 @@ impl Cluster {
         if self.setup == Setup::CachedDns {
             settings.push(("DNS_CACHE_TIME", format!("{}s", DNS_CACHE_TIME.as_secs())));
         }
-        if self.setup == Setup::Sealed {
+        if self.setup == Setup::Encrypted {
             settings.push(("GOSSIP_KEY_FILE", machine::key_file()));
             settings.push(("PEER_BIND", "0.0.0.0".into()));
         }

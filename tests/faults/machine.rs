@@ -77,7 +77,7 @@ pub fn temp_path(label: &str) -> String {
     temp_path_of(std::process::id(), label)
 }
 
-/// The file with the key of a sealed cluster.
+/// The file with the key of an encrypted cluster.
 pub fn key_file() -> String {
     temp_path(KEY_FILE)
 }

@@ -28,8 +28,8 @@ pub enum Setup {
     /// The scenario will make clocks differ. Versions then stay ahead of time for as long as any
     /// process lives, so that the order of requests no longer tells which write wins.
     Clocks,
-    /// Nodes take sealed calls only, at all of their addresses.
-    Sealed,
+    /// Nodes take encrypted calls only, at all of their addresses.
+    Encrypted,
     /// DNS lists the first node under one name, and the rest under another.
     TwoNames,
     /// Nodes are told that DNS caches answers for [`DNS_CACHE_TIME`].

@@ -11,5 +11,5 @@ mod snapshots;
 mod wire;
 mod resolver;
 mod peer_port;
-mod sealed;
+mod encrypted;
 mod command_line;

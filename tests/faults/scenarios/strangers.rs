@@ -1,4 +1,4 @@
-//! Scenario: many strangers at the peer port of a node that takes sealed calls only.
+//! Scenario: many strangers at the peer port of a node that takes encrypted calls only.
 //!
 //! They call from addresses that DNS does not list, so that the node can tell them from members.
 
@@ -10,7 +10,7 @@ use crate::node::{CLUSTER, Node, PEER_PORT};
 use crate::scenario::{FAULT_TIME, Proof, Run, Scenario, Unfinished, ensure, scenario};
 use crate::setup::Setup;
 use crate::target::Target;
-use gossip_sidecar::sealing::{Key, MAX_FRAME_BYTES, Session};
+use gossip_sidecar::encryption::{Key, MAX_FRAME_BYTES, Session};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -46,7 +46,7 @@ const REPLAYED: &str = "replayed";
 
 pub const SCENARIOS: &[Scenario] =
     &[scenario("strangers", "500 strangers at a time stall, replay and send junk", strangers)
-        .with(Setup::Sealed)];
+        .with(Setup::Encrypted)];
 
 /// All counters of failed calls.
 const FAILURES: [&str; 10] = [
@@ -338,18 +338,18 @@ fn hello() -> String {
     format!("hello 1 {CLUSTER} 00000bad {:012x} 0 0000000000000000\n", now_ms())
 }
 
-/// The first message of a member's sealed call, as an eavesdropper would record it.
+/// The first message of a member's encrypted call, as an eavesdropper would record it.
 fn recorded_call(key: &Key) -> Vec<u8> {
     let record =
         format!("put {:012x}0000-00000bad {} 1\n{REPLAYED}v\n\n", now_ms(), REPLAYED.len());
 
     let mut frame = vec![0; MAX_FRAME_BYTES];
     let mut session = Session::initiate(key, CLUSTER).expect("the key is valid");
-    let length = session.seal((hello() + &record).as_bytes(), &mut frame);
+    let length = session.encrypt((hello() + &record).as_bytes(), &mut frame);
     frame[..length.expect("the call is short")].to_vec()
 }
 
-/// The first bytes that different strangers send to a sealed node.
+/// The first bytes that different strangers send to an encrypted node.
 fn openings(key: &Key) -> [Vec<u8>; 8] {
     let nothing = Vec::new();
     let replay = recorded_call(key);

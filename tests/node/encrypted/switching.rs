@@ -1,4 +1,4 @@
-//! Turning sealing on in a running cluster, and rotating keys, while a client writes.
+//! Turning encryption on in a running cluster, and rotating keys, while a client writes.
 
 use super::{KeyFile, fresh_key, initiator, read_frame};
 use crate::support::{Cluster, HANG_LIMIT, Node, eventually, map_target, request_bytes, same};
@@ -81,7 +81,7 @@ fn under_writes(mut cluster: Cluster, act: impl FnOnce(&mut Cluster)) -> Cluster
 }
 
 #[test]
-fn sealing_is_turned_on_node_by_node_without_a_loss() {
+fn encryption_is_turned_on_node_by_node_without_a_loss() {
     let file = KeyFile::new(&[&fresh_key()]);
     let cluster = Cluster::start(3, &[("SYNC_INTERVAL", "100ms")]);
 

@@ -1,7 +1,7 @@
-//! What sealing (encryption) adds to the time in which a new node fetches 10 000 records, and to
+//! What encryption (encryption) adds to the time in which a new node fetches 10 000 records, and to
 //! the time in which a write reaches all of 3 nodes.
 //!
-//! Plain and sealed nodes take turns, so that a busy machine slows both alike.
+//! Plain and encrypted nodes take turns, so that a busy machine slows both alike.
 
 use crate::cluster::{Cluster, KeyFile, Node, unused_ips, wait};
 use crate::load::{Load, Sidecars};
@@ -35,12 +35,12 @@ fn measure_newcomers(binary: &str, count: usize, key_file: &KeyFile) {
         }
     }
 
-    let [empty, plain, sealed] = donors.map(|donor| donor.times_to_ready.percentile_ms(0.5));
+    let [empty, plain, encrypted] = donors.map(|donor| donor.times_to_ready.percentile_ms(0.5));
     println!("a newcomer, median of {count}: ready without any records in {empty:.1} ms,");
     println!(
-        "with {RECORDS} records of {VALUE_BYTES} bytes in {plain:.1} ms, sealed {sealed:.1} ms"
+        "with {RECORDS} records of {VALUE_BYTES} bytes in {plain:.1} ms, sealed {encrypted:.1} ms"
     );
-    println!("sealed / plain, without the start: {:.2}", (sealed - empty) / (plain - empty));
+    println!("sealed / plain, without the start: {:.2}", (encrypted - empty) / (plain - empty));
 }
 
 fn measure_writes(binary: &str, rounds: usize, key_file: &KeyFile) {
@@ -55,11 +55,11 @@ fn measure_writes(binary: &str, rounds: usize, key_file: &KeyFile) {
         }
     }
 
-    let [plain, sealed] = latencies.map(|latencies| {
+    let [plain, encrypted] = latencies.map(|latencies| {
         format!("{:.1}/{:.1} ms", latencies.percentile_ms(0.5), latencies.percentile_ms(0.99))
     });
     println!("{WRITES_A_SECOND} writes a second, until they are on all of 3 nodes, p50/p99:");
-    println!("plain {plain}, sealed {sealed}");
+    println!("plain {plain}, sealed {encrypted}");
 }
 
 /// A node from which one newcomer after another fetches the map.
@@ -93,7 +93,11 @@ impl<'a> Donor<'a> {
         self.times_to_ready.push(began.elapsed());
 
         assert_eq!(newcomer.count("keys"), self.node.count("keys"));
-        let was_sealed = newcomer.count("nPlainSyncs") == 0;
-        assert_eq!(was_sealed, self.key_file.is_some(), "exchanges are sealed if there is a key");
+        let was_encrypted = newcomer.count("nPlainSyncs") == 0;
+        assert_eq!(
+            was_encrypted,
+            self.key_file.is_some(),
+            "exchanges are sealed if there is a key"
+        );
     }
 }

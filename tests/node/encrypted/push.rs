@@ -1,11 +1,11 @@
-//! Pushes on sealed connections.
+//! Pushes on encrypted connections.
 
 use super::{KeyFile, fresh_key};
 use crate::cluster::push::wait_for_links;
 use crate::support::{Cluster, eventually, same};
 
 #[test]
-fn push_is_sealed_and_acknowledged_and_outlives_a_change_of_key() {
+fn push_is_encrypted_and_acknowledged_and_outlives_a_change_of_key() {
     let old = fresh_key();
     let new = fresh_key();
     let file = KeyFile::new(&[&old]);

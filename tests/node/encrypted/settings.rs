@@ -2,7 +2,7 @@
 
 use super::{Caller, KeyFile, empty_turn, fresh_key, node};
 use crate::support::{Node, eventually, run, same};
-use gossip_sidecar::sealing::Key;
+use gossip_sidecar::encryption::Key;
 
 #[test]
 fn keygen_prints_a_key_that_a_node_takes() {

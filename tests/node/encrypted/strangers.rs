@@ -23,7 +23,7 @@ fn sessions_are_opened_at_a_bounded_pace() {
 
     let key = fresh_key();
     let (node, _file) = node(&key);
-    let recorded = Caller::new(&node, &key, "default").seal(&first_turn("replayed", "value"));
+    let recorded = Caller::new(&node, &key, "default").encrypt(&first_turn("replayed", "value"));
 
     let began = Instant::now();
     // Four callers at a time, so that even a slow machine exceeds the rate limit.

@@ -1,8 +1,8 @@
-//! What an eavesdropper finds in a capture of sealed exchanges, and what sealing costs.
+//! What an eavesdropper finds in a capture of encrypted exchanges, and what encryption costs.
 
 use super::{Caller, KeyFile, empty_turn, fresh_key, node};
 use crate::support::{FORM, Node, Proxy, Tape, eventually, free_port, fresh_ips, same};
-use gossip_sidecar::sealing::{Key, begins_frame};
+use gossip_sidecar::encryption::{Key, begins_frame};
 use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 
@@ -94,7 +94,7 @@ impl Capture {
 }
 
 #[test]
-fn a_capture_of_sealed_exchanges_holds_nothing() {
+fn a_capture_of_encrypted_exchanges_holds_nothing() {
     // The search works: without a key it finds every secret.
     let plain = Capture::record(None);
     for secret in &plain.secrets {
@@ -102,12 +102,12 @@ fn a_capture_of_sealed_exchanges_holds_nothing() {
     }
 
     let key = fresh_key();
-    let sealed = Capture::record(Some(&key));
-    for secret in sealed.secrets.iter().chain([&key.to_base64(), &key.fingerprint()]) {
-        assert!(!sealed.contains(secret.as_bytes()), "{secret:?}");
+    let encrypted = Capture::record(Some(&key));
+    for secret in encrypted.secrets.iter().chain([&key.to_base64(), &key.fingerprint()]) {
+        assert!(!encrypted.contains(secret.as_bytes()), "{secret:?}");
     }
-    assert!(!sealed.contains(key.bytes()));
-    for tape in &sealed.tapes {
+    assert!(!encrypted.contains(key.bytes()));
+    for tape in &encrypted.tapes {
         assert!(tape.initiator.first().is_none_or(|byte| begins_frame(*byte)));
     }
 }
@@ -118,7 +118,7 @@ fn only_the_first_exchange_on_a_connection_waits_for_a_proof() {
     let (node, _file) = node(&key);
     let mut caller = Caller::new(&node, &key, "default");
 
-    let first = caller.seal(&empty_turn());
+    let first = caller.encrypt(&empty_turn());
     assert!(first.len() < 128, "{}", first.len());
     caller.stream.write_all(&first).expect("the node reads");
 
@@ -140,7 +140,7 @@ fn only_the_first_exchange_on_a_connection_waits_for_a_proof() {
 }
 
 #[test]
-fn sealing_ten_thousand_records_adds_little() {
+fn encryption_ten_thousand_records_adds_little() {
     const RECORDS: usize = 10_000;
     let file = KeyFile::new(&[&fresh_key()]);
 
@@ -157,8 +157,8 @@ fn sealing_ten_thousand_records_adds_little() {
     };
 
     let plain = measure("accept", "nPlainSyncs");
-    let sealed = measure("send", "nSealedSyncs");
+    let encrypted = measure("send", "nSealedSyncs");
 
-    println!("{RECORDS} records: plain {plain} bytes, sealed {sealed}");
-    assert!(sealed * 100 < plain * 105, "{sealed} instead of {plain}");
+    println!("{RECORDS} records: plain {plain} bytes, sealed {encrypted}");
+    assert!(encrypted * 100 < plain * 105, "{encrypted} instead of {plain}");
 }

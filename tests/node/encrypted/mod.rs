@@ -1,4 +1,4 @@
-//! Sealed (encrypted and authenticated) exchanges: what a stranger can see, and do.
+//! Encrypted (encrypted and authenticated) exchanges: what a stranger can see, and do.
 //!
 //! A *call* is a connection that an initiator opens, and each message on it travels in a *frame*.
 //! The first frame and its answer open a *session*. Since a first frame could be a replayed copy,
@@ -13,7 +13,7 @@ mod strangers;
 mod switching;
 
 use crate::support::{Node, free_port, fresh_ips, read_limit};
-use gossip_sidecar::sealing::{Key, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
+use gossip_sidecar::encryption::{Key, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
 use std::io::{self, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
@@ -84,13 +84,13 @@ fn first_turn(key: &str, value: &str) -> String {
     hello("default") + &record + "\n"
 }
 
-/// A node that has no peers but the test, and takes sealed calls only.
+/// A node that has no peers but the test, and takes encrypted calls only.
 fn node(key: &Key) -> (Node, KeyFile) {
     let file = KeyFile::new(&[key]);
     (Node::alone(&[("GOSSIP_KEY_FILE", file.path()), ("LOG_LEVEL", "info")]), file)
 }
 
-/// A node that seals its calls, and the listener of its only peer, which the test plays.
+/// A node that encrypts its calls, and the listener of its only peer, which the test plays.
 fn initiator(file: &KeyFile) -> (Node, TcpListener) {
     let ips = fresh_ips(2);
     let all: Vec<IpAddr> = ips.iter().copied().map(IpAddr::from).collect();
@@ -109,7 +109,7 @@ fn initiator(file: &KeyFile) -> (Node, TcpListener) {
     (Node::start((ips[0], http).into(), (ips[0], peer).into(), &settings), listener)
 }
 
-/// The test in the role of an initiator that seals its call, driven message by message.
+/// The test in the role of an initiator that encrypts its call, driven message by message.
 struct Caller {
     stream: TcpStream,
     session: Session,
@@ -122,15 +122,15 @@ impl Caller {
     }
 
     /// Makes the session's next frame, without sending it.
-    fn seal(&mut self, text: &str) -> Vec<u8> {
+    fn encrypt(&mut self, text: &str) -> Vec<u8> {
         let mut frame = vec![0; MAX_FRAME_BYTES];
-        let length = self.session.seal(text.as_bytes(), &mut frame).expect("it can be sealed");
+        let length = self.session.encrypt(text.as_bytes(), &mut frame).expect("it can be sealed");
         frame.truncate(length);
         frame
     }
 
     fn send(&mut self, text: &str) {
-        let frame = self.seal(text);
+        let frame = self.encrypt(text);
         self.stream.write_all(&frame).expect("the node reads");
     }
 

@@ -9,7 +9,7 @@
 //! responder:             Answering ──answer──► Unproven ─────────────► Open
 //! ```
 //!
-//! To *seal* is to encrypt a *payload* into a *message*, and to *open* is to decrypt the message. A
+//! To *encrypt* is to encrypt a *payload* into a *message*, and to *open* is to decrypt the message. A
 //! *frame* is a message on the wire, with its length prefix.
 
 use crate::node::{Key, KeyRing, Primitives};
@@ -118,7 +118,7 @@ impl Session {
     }
 
     /// Encrypts our next message into `frame`, and returns the length of the frame.
-    pub fn seal(&mut self, payload: &[u8], frame: &mut [u8]) -> Result<usize, Broken> {
+    pub fn encrypt(&mut self, payload: &[u8], frame: &mut [u8]) -> Result<usize, Broken> {
         use SessionState::{Answering, Called, New, Open, Unproven};
 
         let (prefix, message) = frame.split_first_chunk_mut().ok_or(Broken)?;
@@ -202,7 +202,7 @@ fn reword_end_of_file(error: io::Error) -> io::Error {
     if error.kind() == ErrorKind::UnexpectedEof { ErrorKind::UnexpectedEof.into() } else { error }
 }
 
-/// Whether a connection that begins with this byte is sealed. A plain one begins with a letter.
+/// Whether a connection that begins with this byte is encrypted. A plain one begins with a letter.
 pub fn begins_frame(byte: u8) -> bool {
     usize::from(byte) <= MAX_MESSAGE_BYTES >> 8
 }
@@ -310,7 +310,7 @@ mod tests {
             let receiver = 1 - sender;
 
             let mut frame = [0; MAX_FRAME_BYTES];
-            let length = sides[sender].seal(&payload, &mut frame).unwrap();
+            let length = sides[sender].encrypt(&payload, &mut frame).unwrap();
             assert_eq!(frame[LENGTH_BYTES..length], ciphertext, "message {index}");
             assert_eq!(
                 message_length([frame[0], frame[1]]),
@@ -331,9 +331,9 @@ mod tests {
         Key::from_base64(&format!("{}A=", digit.to_string().repeat(42))).unwrap()
     }
 
-    fn seal(session: &mut Session, payload: &[u8]) -> Vec<u8> {
+    fn encrypt(session: &mut Session, payload: &[u8]) -> Vec<u8> {
         let mut frame = vec![0; MAX_FRAME_BYTES];
-        let length = session.seal(payload, &mut frame).unwrap();
+        let length = session.encrypt(payload, &mut frame).unwrap();
         frame[LENGTH_BYTES..length].to_vec()
     }
 
@@ -352,10 +352,10 @@ mod tests {
     /// Both sides of a session, after the handshake.
     fn pair() -> (Session, Session) {
         let mut initiator = Session::initiate(&key(1), "blue").unwrap();
-        let call = seal(&mut initiator, b"hello");
+        let call = encrypt(&mut initiator, b"hello");
         let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
 
-        let answer = seal(&mut responder, b"");
+        let answer = encrypt(&mut responder, b"");
         assert_eq!(open(&mut initiator, &answer).unwrap(), b"");
         (initiator, responder)
     }
@@ -373,7 +373,7 @@ mod tests {
 
         session.bytes = MAX_SESSION_BYTES - 1;
         assert!(session.is_reusable(&keys, began));
-        seal(&mut session, b"");
+        encrypt(&mut session, b"");
         assert!(!session.is_reusable(&keys, began));
     }
 
@@ -386,7 +386,7 @@ mod tests {
     #[test]
     fn a_call_opens_with_any_of_the_keys_and_for_its_own_cluster_alone() {
         let mut initiator = Session::initiate(&key(1), "blue").unwrap();
-        let call = seal(&mut initiator, b"hello");
+        let call = encrypt(&mut initiator, b"hello");
 
         for keys in [vec![key(1)], vec![key(2), key(1)], vec![key(3), key(2), key(1)]] {
             let (session, payload) = respond(&keys, "blue", &call).unwrap();
@@ -405,7 +405,7 @@ mod tests {
     #[test]
     fn a_call_that_is_altered_or_cut_short_is_rejected() {
         let mut initiator = Session::initiate(&key(1), "blue").unwrap();
-        let call = seal(&mut initiator, b"hello");
+        let call = encrypt(&mut initiator, b"hello");
 
         // This includes the highest bit of the public key: the curve ignores it, but it is hashed.
         for bit in 0..8 * call.len() {
@@ -424,7 +424,7 @@ mod tests {
         let message_bytes = b"one".len() + MIN_MESSAGE_BYTES;
         for bit in (0..8 * message_bytes).step_by(5) {
             let (mut initiator, mut responder) = pair();
-            let good = seal(&mut initiator, b"one");
+            let good = encrypt(&mut initiator, b"one");
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
 
@@ -436,12 +436,12 @@ mod tests {
     #[test]
     fn a_message_cannot_be_repeated_left_out_or_reflected() {
         let (mut initiator, mut responder) = pair();
-        let message = seal(&mut initiator, b"one");
+        let message = encrypt(&mut initiator, b"one");
         assert_eq!(open(&mut responder, &message).unwrap(), b"one");
         assert_eq!(open(&mut responder, &message), Err(Broken), "repeated");
 
         let (mut initiator, mut responder) = pair();
-        let messages = [b"one", b"two"].map(|payload| seal(&mut initiator, payload));
+        let messages = [b"one", b"two"].map(|payload| encrypt(&mut initiator, payload));
         assert_eq!(open(&mut responder, &messages[1]), Err(Broken), "out of order");
 
         // Each direction has a key of its own.
@@ -452,18 +452,18 @@ mod tests {
     fn an_answer_does_not_fit_another_call() {
         let mut caller = Session::initiate(&key(1), "blue").unwrap();
         let mut other = Session::initiate(&key(1), "blue").unwrap();
-        let call = seal(&mut caller, b"");
-        let _ = seal(&mut other, b"");
+        let call = encrypt(&mut caller, b"");
+        let _ = encrypt(&mut other, b"");
         let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
-        let answer = seal(&mut responder, b"");
+        let answer = encrypt(&mut responder, b"");
 
         assert_eq!(open(&mut other, &answer), Err(Broken));
         assert!(open(&mut caller, &answer).is_ok());
 
         // A replayed call is answered, but the replayed proof does not fit that answer.
-        let proof = seal(&mut caller, b"");
+        let proof = encrypt(&mut caller, b"");
         let (mut replayed_to, _) = respond(&vec![key(1)], "blue", &call).unwrap();
-        let _ = seal(&mut replayed_to, b"");
+        let _ = encrypt(&mut replayed_to, b"");
         assert_eq!(open(&mut replayed_to, &proof), Err(Broken));
         assert!(open(&mut responder, &proof).is_ok());
     }
@@ -472,13 +472,13 @@ mod tests {
     fn messages_have_a_greatest_length_and_do_not_begin_as_lines_do() {
         let (mut initiator, mut responder) = pair();
         let payload = vec![7; MAX_PAYLOAD_BYTES];
-        let message = seal(&mut initiator, &payload);
+        let message = encrypt(&mut initiator, &payload);
         assert_eq!(open(&mut responder, &message).unwrap(), payload);
 
         let mut frame = vec![0; MAX_FRAME_BYTES];
         let longest = MAX_MESSAGE_BYTES - MIN_MESSAGE_BYTES;
-        assert_eq!(initiator.seal(&vec![7; longest], &mut frame), Ok(MAX_FRAME_BYTES));
-        assert_eq!(initiator.seal(&vec![7; longest + 1], &mut frame), Err(Broken));
+        assert_eq!(initiator.encrypt(&vec![7; longest], &mut frame), Ok(MAX_FRAME_BYTES));
+        assert_eq!(initiator.encrypt(&vec![7; longest + 1], &mut frame), Err(Broken));
 
         let length = |length: usize| message_length((length as u16).to_be_bytes());
         assert_eq!(length(MIN_MESSAGE_BYTES - 1), None);

@@ -1,10 +1,10 @@
-//! Sealed (encrypted) sessions, with an attacker who alters, repeats and leaves out messages.
+//! Encrypted (encrypted) sessions, with an attacker who alters, repeats and leaves out messages.
 //!
-//! A side accepts exactly the sealed messages, in order, and nothing after the first wrong one.
+//! A side accepts exactly the encrypted messages, in order, and nothing after the first wrong one.
 //! Also, the same messages are read from a connection however its bytes are split into pieces.
 #![no_main]
 
-use gossip_sidecar::sealing::{
+use gossip_sidecar::encryption::{
     Key, LENGTH_BYTES, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, MAX_PAYLOAD_BYTES, Session,
     message_length, read_message,
 };
@@ -38,20 +38,20 @@ struct Side {
 }
 
 impl Side {
-    fn seal(&mut self, payload: &[u8]) -> Option<Vec<u8>> {
+    fn encrypt(&mut self, payload: &[u8]) -> Option<Vec<u8>> {
         let mut frame = vec![0; MAX_FRAME_BYTES];
-        let length = self.session.seal(payload, &mut frame).ok()?;
+        let length = self.session.encrypt(payload, &mut frame).ok()?;
         let announced = message_length([frame[0], frame[1]]).expect("a length that is allowed");
         assert_eq!(LENGTH_BYTES + announced, length);
         Some(frame[LENGTH_BYTES..length].to_vec())
     }
 
-    /// Opens a message. `sealed` is its payload if it is the genuine next message, and otherwise
+    /// Opens a message. `encrypted` is its payload if it is the genuine next message, and otherwise
     /// `None`.
-    fn open(&mut self, message: &[u8], sealed: Option<&[u8]>) {
+    fn open(&mut self, message: &[u8], encrypted: Option<&[u8]>) {
         let mut buffer = vec![0; MAX_MESSAGE_BYTES];
         let opened = self.session.open(message, &mut buffer).map(|length| &buffer[..length]);
-        match sealed {
+        match encrypted {
             Some(payload) if !self.is_over => assert_eq!(opened, Ok(payload)),
             _ => {
                 assert!(opened.is_err(), "an altered or reordered message was accepted");
@@ -143,7 +143,7 @@ fn check_session(input: &[u8]) {
     let session = Session::initiate(&key(key_number), cluster).expect("a session");
     let mut initiator = Side { session, is_over: false };
     let payload = input.get(..MAX_PAYLOAD_BYTES).unwrap_or(input);
-    let first = initiator.seal(payload).expect("it is short enough");
+    let first = initiator.encrypt(payload).expect("it is short enough");
 
     let arrived = on_its_way(&first, &mut choices);
     let opened = Session::respond(&keys, "blue", &arrived, &mut buffer);
@@ -153,7 +153,7 @@ fn check_session(input: &[u8]) {
     assert_eq!(&buffer[..length], payload);
 
     let mut responder = Side { session, is_over: false };
-    let second = responder.seal(b"").expect("it is short enough");
+    let second = responder.encrypt(b"").expect("it is short enough");
     let arrived = on_its_way(&second, &mut choices);
     initiator.open(&arrived, (arrived == second).then_some(b""));
 
@@ -179,13 +179,13 @@ fn check_conversation(
             (&mut responder, &mut initiator)
         };
         let payload = vec![choices.next(); usize::from(choices.next())];
-        let message = sender.seal(&payload).expect("it is short enough");
+        let message = sender.encrypt(&payload).expect("it is short enough");
 
         let arrived = match choices.next() % 8 {
             // An earlier message is replayed.
             0 => earlier[usize::from(choices.next()) % earlier.len()].clone(),
             // The message is lost, and the next one arrives in its place.
-            1 => sender.seal(&payload).expect("it is short enough"),
+            1 => sender.encrypt(&payload).expect("it is short enough"),
             _ => on_its_way(&message, choices),
         };
         receiver.open(&arrived, (arrived == message).then_some(&payload[..]));

@@ -6,7 +6,7 @@ use super::{
     read_frame, send_and_read,
 };
 use crate::support::{Node, Proxy, eventually, free_port, fresh_ips, same};
-use gossip_sidecar::sealing::{MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
+use gossip_sidecar::encryption::{MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
 use std::io::{Read, Write};
 use std::net::{IpAddr, Shutdown, TcpStream};
 
@@ -92,11 +92,11 @@ fn messages_of_an_open_session_are_taken_once_whole_and_in_their_order() {
     };
 
     let mut reordered = open();
-    let [_, second] = ["first", "second"].map(|name| reordered.seal(&first_turn(name, "value")));
+    let [_, second] = ["first", "second"].map(|name| reordered.encrypt(&first_turn(name, "value")));
     assert_refused(reordered, &second, "nRefusedSeal", 1);
 
     let mut repeated = open();
-    let frame = repeated.seal(&first_turn("taken", "value"));
+    let frame = repeated.encrypt(&first_turn("taken", "value"));
     repeated.stream.write_all(&frame).expect("the node reads");
     let answer = repeated.receive();
     repeated.finish(answer);
@@ -104,7 +104,7 @@ fn messages_of_an_open_session_are_taken_once_whole_and_in_their_order() {
     assert_refused(repeated, &frame, "nRefusedSeal", 2);
 
     let mut cut_off = open();
-    let frame = cut_off.seal(&first_turn("third", "value"));
+    let frame = cut_off.encrypt(&first_turn("third", "value"));
     assert_refused(cut_off, &frame[..frame.len() - 1], "nFailedInSyncs", 1);
 
     assert_eq!(node.count("keys"), 1);
@@ -130,7 +130,8 @@ fn an_answer_fits_no_call_but_its_own() {
             Session::respond(&vec![key.clone()], "default", &call[LENGTH_BYTES..], &mut payload)
                 .expect("it has the key");
         let mut frame = vec![0; MAX_FRAME_BYTES];
-        let length = session.seal(b"done 00000009 0 0\n", &mut frame).expect("it is short enough");
+        let length =
+            session.encrypt(b"done 00000009 0 0\n", &mut frame).expect("it is short enough");
         frame[..length].to_vec()
     };
 
@@ -165,7 +166,7 @@ fn a_copy_of_a_question_brings_no_record() {
     let node = Node::alone(&settings);
     node.wait_until_ready();
 
-    let question = Caller::new(&node, &key, "default").seal(&empty_turn());
+    let question = Caller::new(&node, &key, "default").encrypt(&empty_turn());
     // This recent update is the whole difference, so the node would add it to its first answer.
     node.write("key", "x".repeat(1000));
 

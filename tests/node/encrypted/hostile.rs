@@ -5,7 +5,7 @@ use super::{
     read_frame, send_and_read,
 };
 use crate::support::{Node, eventually, same};
-use gossip_sidecar::sealing::Key;
+use gossip_sidecar::encryption::Key;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::time::{Duration, Instant};
@@ -28,18 +28,18 @@ fn assert_takes(node: &Node, key: &Key, name: &str) {
 /// The three frames of an honest call: a first turn, the proof, and a second exchange.
 fn recording(node: &Node, key: &Key) -> Vec<Vec<u8>> {
     let mut caller = Caller::new(node, key, "default");
-    let mut frames = vec![caller.seal(&first_turn("recorded", "value"))];
+    let mut frames = vec![caller.encrypt(&first_turn("recorded", "value"))];
     caller.stream.write_all(&frames[0]).expect("the node reads");
     assert_eq!(caller.receive().as_deref(), Some(""), "what has effects waits for the proof");
     assert_eq!(node.get("recorded"), None);
 
-    frames.push(caller.seal(""));
+    frames.push(caller.encrypt(""));
     caller.stream.write_all(&frames[1]).expect("the node reads");
     let answer = caller.receive();
     caller.finish(answer);
 
     // Another exchange on the same connection.
-    frames.push(caller.seal(&first_turn("recorded too", "value")));
+    frames.push(caller.encrypt(&first_turn("recorded too", "value")));
     caller.stream.write_all(&frames[2]).expect("the node reads");
     let answer = caller.receive();
     caller.finish(answer);
@@ -107,15 +107,15 @@ fn call_with_flipped_bit(node: &Node, key: &Key, frame: Frame, position: usize) 
     };
 
     let mut bytes = match frame {
-        Frame::First => caller.seal(&first_turn("flipped", "value")),
+        Frame::First => caller.encrypt(&first_turn("flipped", "value")),
         Frame::Proof => {
             open_session(&mut caller);
-            caller.seal("")
+            caller.encrypt("")
         }
         Frame::NextExchange => {
             open_session(&mut caller);
             caller.send("");
-            caller.seal(&first_turn("flipped", "value"))
+            caller.encrypt(&first_turn("flipped", "value"))
         }
     };
     let position = position.min(bytes.len() - 1);
@@ -136,7 +136,7 @@ fn no_byte_of_a_call_can_be_changed() {
 
     let turn = first_turn("flipped", "value");
     let lengths = [
-        (Frame::First, Caller::new(&node, &key, "default").seal(&turn).len()),
+        (Frame::First, Caller::new(&node, &key, "default").encrypt(&turn).len()),
         (Frame::Proof, FRAME_OVERHEAD_BYTES),
         (Frame::NextExchange, turn.len() + FRAME_OVERHEAD_BYTES),
     ];
@@ -195,7 +195,7 @@ fn calls_under_another_key_for_another_cluster_or_without_a_key_are_refused() {
     assert_eq!((node.count("keys"), node.count("nInSyncs"), failures(&node)), (0, 0, 5));
     assert_takes(&node, &key, "honest");
 
-    // Once a session is open, it stays sealed.
+    // Once a session is open, it stays encrypted.
     let mut caller = Caller::new(&node, &key, "default");
     caller.exchange(&empty_turn());
     caller.stream.write_all(first_turn("key", "value").as_bytes()).expect("the node reads");

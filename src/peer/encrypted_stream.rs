@@ -7,11 +7,11 @@
 
 use crate::core::wire::Refusal;
 use crate::node::{Key, Node};
-use crate::peer::error::SealFailure;
-use crate::peer::sealing::SessionState::{Called, New};
-use crate::peer::sealing::{
+use crate::peer::encryption::SessionState::{Called, New};
+use crate::peer::encryption::{
     Broken, MAX_FRAME_BYTES, MAX_PAYLOAD_BYTES, Session, begins_frame, read_message,
 };
+use crate::peer::error::EncryptionFailure;
 use crate::peer::socket::PeerSocket;
 use std::io::{self, ErrorKind, Read};
 use std::time::Instant;
@@ -22,7 +22,7 @@ pub const REFUSE_BUSY: &[u8] = b"refuse busy\n";
 /// The most by which a frame is longer than its payload.
 const FRAME_OVERHEAD_BYTES: usize = MAX_FRAME_BYTES - MAX_PAYLOAD_BYTES;
 
-pub struct SealedStream {
+pub struct EncryptedStream {
     session: Session,
     /// Scratch space for one frame; freed between exchanges.
     frame: Vec<u8>,
@@ -31,7 +31,7 @@ pub struct SealedStream {
 }
 
 /// The handshake.
-impl SealedStream {
+impl EncryptedStream {
     /// Starts a session as its initiator. The first write is sent as the call.
     pub fn initiate(key: &Key, cluster: &str) -> io::Result<Self> {
         let session = Session::initiate(key, cluster)?;
@@ -64,7 +64,7 @@ impl SealedStream {
         socket.restart_first_line_timeout();
         self.send_frame(socket, &[])?;
 
-        self.receive_frame(socket, None, None).map_err(|_| SealFailure::Unproven)?;
+        self.receive_frame(socket, None, None).map_err(|_| EncryptionFailure::Unproven)?;
         Ok(())
     }
 
@@ -88,7 +88,7 @@ impl SealedStream {
 }
 
 /// Reading and writing.
-impl SealedStream {
+impl EncryptedStream {
     /// Decrypts the next message into `buffer`, which grows if necessary. Returns its length.
     pub fn read(&mut self, socket: &mut PeerSocket, buffer: &mut Vec<u8>) -> io::Result<usize> {
         if !self.call_payload.is_empty() {
@@ -103,7 +103,7 @@ impl SealedStream {
 
         match self.receive_frame(socket, None, Some(buffer))? {
             // An empty payload would look like the end of the stream.
-            0 => Err(SealFailure::Message.into()),
+            0 => Err(EncryptionFailure::Message.into()),
             length => Ok(length),
         }
     }
@@ -121,7 +121,7 @@ impl SealedStream {
     /// Encrypts at most [`MAX_PAYLOAD_BYTES`] into `frame`, and returns the bytes to send.
     pub fn encrypt<'f>(&mut self, payload: &[u8], frame: &'f mut Vec<u8>) -> io::Result<&'f [u8]> {
         frame.resize(payload.len() + FRAME_OVERHEAD_BYTES, 0);
-        let length = self.session.seal(payload, frame)?;
+        let length = self.session.encrypt(payload, frame)?;
         Ok(&frame[..length])
     }
 
@@ -174,7 +174,7 @@ impl SealedStream {
         let is_call = matches!(self.session.state(), New(_));
         let needs_line_feed = is_call && !socket.node.state().lifecycle.is_ready();
         loop {
-            let length = self.session.seal(payload, &mut self.frame)?;
+            let length = self.session.encrypt(payload, &mut self.frame)?;
             let frame = &self.frame[..length];
             if !needs_line_feed || frame.contains(&b'\n') {
                 return socket.send(frame);
@@ -185,7 +185,7 @@ impl SealedStream {
 }
 
 /// Between exchanges.
-impl SealedStream {
+impl EncryptedStream {
     /// Whether the session may carry another exchange, given the gossip keys that are valid now.
     pub fn is_reusable(&self, keys: &[Key]) -> bool {
         self.session.is_reusable(keys, Instant::now())
@@ -217,12 +217,12 @@ fn read_start_of_answer(socket: &mut PeerSocket) -> io::Result<u8> {
     // Anybody on the path can forge a plain line, but believing "busy" does no harm.
     match socket.read_exact(&mut line[1..]) {
         Ok(()) if line == REFUSE_BUSY => Err(io::Error::other(Refusal::Busy)),
-        _ => Err(SealFailure::Refused.into()),
+        _ => Err(EncryptionFailure::Refused.into()),
     }
 }
 
 impl From<Broken> for io::Error {
     fn from(_: Broken) -> Self {
-        SealFailure::Message.into()
+        EncryptionFailure::Message.into()
     }
 }
