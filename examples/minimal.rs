@@ -24,9 +24,9 @@
 //! one bad request can crash `tiny_http`. For that reason this program serves HTTP on loopback only.
 
 use gossip_sidecar::{
-    Discovery, Drain, DrainPhase, Environment, Epoch, Exchange, ExchangeKind, Failure, GossipState,
-    HEARTBEAT_MS, Halts, Limits, Message, NameKind, Next, NodeSettings, Now, Put, ReadyTimeout,
-    Resolution, Store, is_cluster_name, is_own_address,
+    Discovery, Drain, DrainPhase, Environment, Epoch, Exchange, ExchangeKind, Failure,
+    FreezeDetector, GossipState, HEARTBEAT_MS, Limits, Message, NameKind, Next, NodeSettings, Now,
+    Put, ReadyTimeout, Resolution, Store, is_cluster_name, is_own_address,
 };
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::error::Error;
@@ -63,7 +63,7 @@ struct Node {
     /// its old keys, and drops each key that a peer provably had and now lacks.
     state: GossipState,
     /// Notices that the process was frozen.
-    halts: Halts,
+    freeze_detector: FreezeDetector,
     own: SocketAddr,
     started: Instant,
     /// When the lock was taken. The core reads no clock itself.
@@ -164,8 +164,8 @@ fn listen(node: &Mutex<Node>, listener: &TcpListener) {
     thread::scope(|threads| {
         for tcp in listener.incoming().flatten() {
             let accepted = {
-                let Node { halts, now, .. } = &mut *lock(node);
-                halts.accept(&mut listener_epoch, now.uptime_ms)
+                let Node { freeze_detector, now, .. } = &mut *lock(node);
+                freeze_detector.accept(&mut listener_epoch, now.uptime_ms)
             };
             if let Ok(epoch) = accepted {
                 threads.spawn(move || answer(node, &tcp, epoch).map_err(log));
@@ -224,8 +224,8 @@ fn converse(
             Next::Listen => {
                 let message = Message::read(connection)?;
                 let received = {
-                    let Node { store, halts, now, .. } = &mut *lock(node);
-                    let fresh = halts.check_input(epoch, now.uptime_ms)?;
+                    let Node { store, freeze_detector, now, .. } = &mut *lock(node);
+                    let fresh = freeze_detector.check_input(epoch, now.uptime_ms)?;
                     exchange.receive(store, message, fresh, now.wall_ms)
                 };
 
@@ -413,7 +413,7 @@ impl Node {
         Ok(Self {
             store: Store::new(id, hash_seed, limits),
             state: GossipState::new(settings, discovery),
-            halts: Halts::default(),
+            freeze_detector: FreezeDetector::default(),
             own,
             started: Instant::now(),
             now: Now::default(),
@@ -475,7 +475,7 @@ impl Node {
     }
 
     fn heartbeat(&mut self) -> Epoch {
-        self.halts.heartbeat(self.now.uptime_ms)
+        self.freeze_detector.heartbeat(self.now.uptime_ms)
     }
 }
 

@@ -244,7 +244,7 @@ impl PeerSocket {
         }
     }
 
-    /// Whether this process was halted, as by a VM pause, since the connection was opened. The
+    /// Whether this process was frozen, as by a VM pause, since the connection was opened. The
     /// socket's input may then be arbitrarily old.
     pub fn is_stale(&self) -> bool {
         self.check_input().is_err()
@@ -252,7 +252,8 @@ impl PeerSocket {
 
     /// Vouches for what has been read so far, unless the socket is stale.
     pub fn check_input(&self) -> io::Result<Fresh> {
-        let checked = lock(&self.node.halts).check_input(self.epoch, self.node.uptime_ms());
+        let checked =
+            lock(&self.node.freeze_detector).check_input(self.epoch, self.node.uptime_ms());
         checked.map_err(io::Error::other)
     }
 }

@@ -369,12 +369,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// Gets a node running, whether it has ended, is halted or runs already.
+    /// Gets a node running, whether it has ended, is frozen or runs already.
     pub fn start_or_resume(&mut self, index: usize) -> Result<(), String> {
         let node = &self.nodes[index];
         if !node.is_started() {
             self.start(index)
-        } else if node.is_halted() {
+        } else if node.is_frozen() {
             node.resume()
         } else {
             Ok(())

@@ -199,7 +199,7 @@ pub enum Departure {
     /// Their links were cut, and they went on serving.
     CutOff,
     /// By SIGSTOP.
-    Halted,
+    Frozen,
     /// By SIGKILL.
     Killed,
     /// By SIGTERM, and they said that peers have everything.

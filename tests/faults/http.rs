@@ -9,7 +9,7 @@ use std::time::Duration;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const IO_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A client for single requests, which soon gives up on a node that is halted or cut off.
+/// A client for single requests, which soon gives up on a node that is frozen or cut off.
 pub fn client(address: SocketAddr) -> Endpoint {
     Endpoint { address, connect_timeout: CONNECT_TIMEOUT, io_timeout: IO_TIMEOUT }
 }

@@ -1,4 +1,4 @@
-//! A sidecar in a network namespace of its own, which a scenario starts, halts and ends.
+//! A sidecar in a network namespace of its own, which a scenario starts, freezes and ends.
 
 use crate::harness::listen_settings;
 use crate::harness::process::{self, Process};
@@ -185,7 +185,7 @@ impl Node {
     }
 
     /// Sends SIGSTOP, which takes a moment to have its effect.
-    pub fn halt(&self) -> Result<(), String> {
+    pub fn freeze(&self) -> Result<(), String> {
         self.target.set_serves(false);
         self.signal("STOP")
     }
@@ -217,12 +217,12 @@ impl Node {
     }
 
     /// Whether SIGSTOP has taken effect.
-    pub fn is_halted(&self) -> bool {
+    pub fn is_frozen(&self) -> bool {
         self.proc_dir().and_then(|dir| dir.is_stopped()).unwrap_or(false)
     }
 
-    pub fn check_halted(&self) -> Result<(), String> {
-        if self.is_halted() {
+    pub fn check_frozen(&self) -> Result<(), String> {
+        if self.is_frozen() {
             Ok(())
         } else {
             Err(format!("node {} is not halted", self.target.index))

@@ -100,7 +100,7 @@ impl Target {
         }
     }
 
-    /// Only the first call for a process counts, since one that is halted for good has ended then.
+    /// Only the first call for a process counts, since one that is frozen for good has ended then.
     pub fn record_end(&self, fate: Fate) {
         if let Some(life) = self.lives().last_mut() {
             life.end.get_or_insert((Instant::now(), fate));

@@ -3,17 +3,17 @@
 //! A node is *isolated* if it was cut off for so long that its peers may have purged tombstones
 //! which the node has never seen.
 //!
-//! A process may also have been *halted*: stopped or frozen for a while, and then resumed. Records
+//! A process may also have been *frozen*: stopped or frozen for a while, and then resumed. Records
 //! that waited in its sockets meanwhile look like fresh writes, although their keys may have been
 //! deleted and purged since.
 
 use crate::core::exchange::Fresh;
 use std::fmt;
 
-/// A running process calls [`Halts::heartbeat`] at least this often.
+/// A running process calls [`FreezeDetector::heartbeat`] at least this often.
 pub const HEARTBEAT_MS: u64 = 1_000;
 
-/// A longer gap between two heartbeats means that the process was halted.
+/// A longer gap between two heartbeats means that the process was frozen.
 const MAX_HEARTBEAT_GAP_MS: u64 = HEARTBEAT_MS * 3 / 2;
 
 /// A reading of both of a node's clocks.
@@ -23,7 +23,7 @@ pub struct Now {
     pub uptime_ms: u64,
 }
 
-/// The time between two halts of the process. A connection may be read only in the epoch in which
+/// The time between two freezes of the process. A connection may be read only in the epoch in which
 /// it was opened. The default is the first epoch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Epoch {
@@ -31,26 +31,26 @@ pub struct Epoch {
 }
 
 impl Epoch {
-    /// Whether calls that queued up during the halt may still be waiting to be accepted.
+    /// Whether calls that queued up during the freeze may still be waiting to be accepted.
     fn has_just_begun(self, uptime_ms: u64) -> bool {
         uptime_ms < self.began_at_uptime_ms + HEARTBEAT_MS
     }
 }
 
-/// The process was halted, so what waits in a socket may be arbitrarily old.
+/// The process was frozen, so what waits in a socket may be arbitrarily old.
 #[derive(Debug)]
-pub struct Halted;
+pub struct Frozen;
 
-impl fmt::Display for Halted {
+impl fmt::Display for Frozen {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("this process was halted during the connection")
     }
 }
 
-impl std::error::Error for Halted {}
+impl std::error::Error for Frozen {}
 
 /// When our latest complete call to a replica began. Its start counts and not its end,
-/// because a halted process may read the last message much later.
+/// because a frozen process may read the last message much later.
 #[derive(Clone, Copy)]
 pub(super) struct LastComplete {
     /// By our uptime, which never jumps. `None` if there was no such exchange yet.
@@ -88,16 +88,16 @@ impl LastComplete {
     }
 }
 
-/// Finds halts as gaps between heartbeats. All times are uptimes.
+/// Finds freezes as gaps between heartbeats. All times are uptimes.
 #[derive(Default)]
-pub struct Halts {
+pub struct FreezeDetector {
     last_heartbeat_ms: u64,
     epoch: Epoch,
 }
 
-impl Halts {
+impl FreezeDetector {
     /// Notes that the process is running, and returns the epoch of a connection that opens now.
-    /// Without heartbeats the node takes every pause for a halt, and closes its connections.
+    /// Without heartbeats the node takes every pause for a freeze, and closes its connections.
     pub fn heartbeat(&mut self, uptime_ms: u64) -> Epoch {
         if uptime_ms > self.last_heartbeat_ms + MAX_HEARTBEAT_GAP_MS {
             self.epoch = Epoch { began_at_uptime_ms: uptime_ms };
@@ -111,17 +111,21 @@ impl Halts {
     /// that listener's previous call, and is updated.
     ///
     /// After an error, close this call and all others in the accept queue: they may have arrived
-    /// during the halt.
-    pub fn accept(&mut self, listener: &mut Epoch, uptime_ms: u64) -> Result<Epoch, Halted> {
+    /// during the freeze.
+    pub fn accept(&mut self, listener: &mut Epoch, uptime_ms: u64) -> Result<Epoch, Frozen> {
         let epoch = self.heartbeat(uptime_ms);
-        let is_first_since_halt = std::mem::replace(listener, epoch) != epoch;
+        let is_first_since_freeze = std::mem::replace(listener, epoch) != epoch;
 
-        if is_first_since_halt && epoch.has_just_begun(uptime_ms) { Err(Halted) } else { Ok(epoch) }
+        if is_first_since_freeze && epoch.has_just_begun(uptime_ms) {
+            Err(Frozen)
+        } else {
+            Ok(epoch)
+        }
     }
 
     /// Vouches for what has just been read from a connection of this epoch.
-    pub fn check_input(&mut self, connection: Epoch, uptime_ms: u64) -> Result<Fresh, Halted> {
-        if self.heartbeat(uptime_ms) == connection { Ok(Fresh::CHECKED) } else { Err(Halted) }
+    pub fn check_input(&mut self, connection: Epoch, uptime_ms: u64) -> Result<Fresh, Frozen> {
+        if self.heartbeat(uptime_ms) == connection { Ok(Fresh::CHECKED) } else { Err(Frozen) }
     }
 }
 

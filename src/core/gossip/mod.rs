@@ -49,7 +49,7 @@ pub use drain::{Drain, DrainPhase, Exit};
 pub use events::{Event, Outcome};
 pub use gossip_loop::{Batching, Call, Effects, GossipHost, GossipLoop, LinkClosed, LinkStatus};
 pub use group::LargerPod;
-pub use isolation::{Epoch, HEARTBEAT_MS, Halted, Halts, Now};
+pub use isolation::{Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Now};
 pub use lifecycle::{Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use member::{Failure, Member, Process, SETTLED_MS, SyncPoint};
 pub use members::Members;

@@ -1,6 +1,6 @@
 //! How a node that was away rejoins its cluster without bringing deleted keys back.
 //!
-//! A node was away if it was cut off or halted for long, or if it has started from a snapshot. Its
+//! A node was away if it was cut off or frozen for long, or if it has started from a snapshot. Its
 //! peers may have garbage-collected tombstones meanwhile. So the node presents itself as *isolated*
 //! (see `exchange/isolation.rs`), and each peer that it calls gives a *deletion report*: which of the
 //! node's old entries were deleted. Until the deletion reports are in, the node *withholds* its old entries

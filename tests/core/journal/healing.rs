@@ -14,14 +14,14 @@ fn keys(pod: &Pod) -> Vec<String> {
 }
 
 /// Three pods with the key `deleted`. The third is cut off, writes `new`, deletes `deleted`, saves
-/// that under another name, and is gone. The first two are halted meanwhile.
+/// that under another name, and is gone. The first two are frozen meanwhile.
 fn with_files_of_a_gone_pod(start: Start) -> Sharers {
     let mut group = Sharers::started_as(3, Locks::Work, start);
     group.pod(1).put("deleted", "value", None);
     group.run_for(2_000);
 
-    group.sharer(1).health = Health::Halted;
-    group.sharer(2).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
+    group.sharer(2).health = Health::Frozen;
     group.pod(3).put("new", "value", None);
     group.pod(3).delete("deleted");
     group.stop(3);
@@ -197,7 +197,7 @@ fn an_idle_pod_notices_that_its_files_are_gone_and_that_a_journal_is_left_over()
 
 #[test]
 fn a_volume_of_twice_the_map_outlasts_a_holder_that_hangs_or_is_cut_off() {
-    for health in [Health::Halted, Health::CutOff] {
+    for health in [Health::Frozen, Health::CutOff] {
         let mut group = Sharers::new(2, Locks::Work);
         group.pod(1).fill(1_000, 950);
         group.run_for(2_000);
@@ -226,7 +226,7 @@ fn the_holder_saves_again_once_the_pod_that_has_replaced_its_files_is_gone() {
 
     // Pod 2 replaces the current files. Pod 3 later has the room to save beside them.
     for (id, snapshots) in [(2, &[SNAPSHOT][..]), (3, &[SNAPSHOT, OWN])] {
-        group.sharer(1).health = Health::Halted;
+        group.sharer(1).health = Health::Frozen;
         group.pod(id).put("key 0", id.to_string(), None);
         group.run_for(FEW_SECONDS_MS);
         assert_eq!(group.snapshots(), snapshots);
@@ -246,11 +246,11 @@ fn two_pairs_on_a_tight_volume(changed: usize, free_bytes: u64) -> Sharers {
     group.pod(1).fill(100, 1_000);
     group.run_for(2_000);
 
-    group.sharer(3).health = Health::Halted;
+    group.sharer(3).health = Health::Frozen;
     group.sharer(1).health = Health::CutOff;
     group.pod(1).put("only in the current files", "value", None);
     group.pod(1).save();
-    group.sharer(1).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
 
     for key in 0..changed {
         group.pod(2).put(&format!("key {key}"), [b'n'; 1_000], None);
@@ -329,7 +329,7 @@ fn files_with_a_key_that_was_deleted_since_are_not_continued() {
     group.pod(1).fill(100, 1_000);
     group.run_for(2_000);
 
-    group.sharer(1).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
     group.pod(2).delete("key 0");
     group.pod(2).store().expiry.note_alone();
     group.run_for(45_000);

@@ -1,4 +1,4 @@
-//! One pod is halted at each step of a save in turn, while the others go on and save.
+//! One pod is frozen at each step of a save in turn, while the others go on and save.
 
 use super::pod::{JOURNAL, Pod};
 use super::sharing::FEW_SECONDS_MS;
@@ -7,13 +7,13 @@ use gossip_sidecar::disk::{SaveOutcome, SaveReason};
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// Halts the pod `slow` within its next save that writes, while the pod `quick` saves a write. Both
+/// Freezes the pod `slow` within its next save that writes, while the pod `quick` saves a write. Both
 /// writes have to be on disk soon afterwards, although the two pods cannot reach each other.
 fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
     for steps in 0.. {
         let mut group = prepare();
         group.sharer(quick).health = Health::CutOff;
-        let mut halted = group.pods.remove(&slow).expect("the pod runs");
+        let mut frozen = group.pods.remove(&slow).expect("the pod runs");
         let disk = group.disk.clone();
 
         let group = Rc::new(RefCell::new(group));
@@ -24,20 +24,20 @@ fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
             group.run_for(FEW_SECONDS_MS);
         };
 
-        halted.pod.put("slow", "value", None);
+        frozen.pod.put("slow", "value", None);
         disk.pause_after(steps, Box::new(meanwhile));
         for _ in 0..FEW_SECONDS_MS / 250 {
-            if matches!(halted.pod.save_as(SaveReason::Running), Ok(SaveOutcome::Written)) {
+            if matches!(frozen.pod.save_as(SaveReason::Running), Ok(SaveOutcome::Written)) {
                 break;
             }
-            halted.pod.process.uptime_ms += 250;
+            frozen.pod.process.uptime_ms += 250;
         }
         if disk.call_off_pause() {
             return assert!(steps > 3, "the save has only {steps} steps");
         }
 
         let group = &mut *group.borrow_mut();
-        group.pods.insert(slow, halted);
+        group.pods.insert(slow, frozen);
         group.run_for(2 * FEW_SECONDS_MS);
 
         let saved = group.after_power_cut();
@@ -49,21 +49,21 @@ fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
     }
 }
 
-fn with_a_halted_holder() -> Sharers {
+fn with_a_frozen_holder() -> Sharers {
     let mut group = Sharers::new(3, Locks::Work);
-    group.sharer(1).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
     group
 }
 
 #[test]
 fn two_pods_race_for_a_free_name() {
-    race(with_a_halted_holder, 2, 3);
+    race(with_a_frozen_holder, 2, 3);
 }
 
 #[test]
 fn two_pods_race_to_replace_the_files_of_a_dead_one() {
     let prepare = || {
-        let mut group = with_a_halted_holder();
+        let mut group = with_a_frozen_holder();
         let dead = group.start_pod();
         group.pod(dead).put("last", "word", None);
         group.run_for(FEW_SECONDS_MS);
@@ -75,7 +75,7 @@ fn two_pods_race_to_replace_the_files_of_a_dead_one() {
 
 /// The holder is back, and has all that the second pod has saved by itself meanwhile.
 fn with_superfluous_files() -> Sharers {
-    let mut group = with_a_halted_holder();
+    let mut group = with_a_frozen_holder();
     group.pod(2).put("first", "value", None);
     group.run_for(FEW_SECONDS_MS);
 
@@ -165,7 +165,7 @@ fn a_pod_replaces_the_current_files_of_a_tight_volume_while_the_holder_does() {
 #[test]
 fn two_pods_that_replace_the_current_files_at_once_leave_no_mismatched_pair() {
     for (first_steps, second_steps) in (0..20).flat_map(|i| (0..20).map(move |j| (i, j))) {
-        let mut group = with_a_halted_holder();
+        let mut group = with_a_frozen_holder();
         let [mut first, mut second] = [2, 3].map(|id| {
             let mut sharer = group.pods.remove(&id).expect("the pod runs");
             let Pod { saver, process, .. } = &mut sharer.pod;

@@ -77,7 +77,7 @@ fn a_follower_reads_only_what_is_new_and_only_for_its_own_writes() {
 #[test]
 fn a_pod_saves_itself_what_the_holder_does_not_and_stops_when_that_is_back() {
     for (health, ttl_ms) in
-        [(Health::Halted, None), (Health::CutOff, None), (Health::Halted, Some(60_000))]
+        [(Health::Frozen, None), (Health::CutOff, None), (Health::Frozen, Some(60_000))]
     {
         let mut group = Sharers::new(3, Locks::Work);
         group.sharer(1).health = health;
@@ -103,7 +103,7 @@ fn a_pod_saves_itself_what_the_holder_does_not_and_stops_when_that_is_back() {
 #[test]
 fn a_key_that_keeps_changing_is_not_waited_for_without_end() {
     let mut group = Sharers::new(2, Locks::Work);
-    group.sharer(1).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
     for tick in 0..FEW_SECONDS_MS / TICK_MS {
         group.pod(2).put("hot", tick.to_string(), None);
         group.run_for(TICK_MS);
@@ -114,7 +114,7 @@ fn a_key_that_keeps_changing_is_not_waited_for_without_end() {
 
 #[test]
 fn renewals_reach_the_disk_whenever_the_holder_fails() {
-    for health in [Health::Halted, Health::CutOff] {
+    for health in [Health::Frozen, Health::CutOff] {
         for fails_after_s in (0..70).step_by(7) {
             let mut group = Sharers::new(2, Locks::Work);
             for _ in 0..=fails_after_s {
@@ -141,7 +141,7 @@ fn a_renewal_that_nobody_can_save_is_overdue() {
     group.pod(2).put("session", "old", Some(300_000));
     group.run_for(2_000);
 
-    group.sharer(1).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
     group.disk.fill_up_to(0);
     group.pod(2).put("session", "new", Some(300_000));
     group.run_for(70_000);
@@ -188,7 +188,7 @@ fn a_write_that_the_holder_has_not_synced_does_not_count_as_saved() {
         group.disk.cut_after(steps);
         group.pod(1).try_save(SaveReason::Running);
         group.disk.resume();
-        group.sharer(1).health = Health::Halted;
+        group.sharer(1).health = Health::Frozen;
 
         group.run_for(FEW_SECONDS_MS);
         for _ in 0..5 {
@@ -221,7 +221,7 @@ fn a_slow_holder_makes_no_second_writer() {
     // The holder gets to save every 1.5 s, as on a slow card.
     for tick in 0..1_200 {
         let is_saving = (tick * TICK_MS) % 1_500 == 0;
-        group.sharer(1).health = if is_saving { Health::Well } else { Health::Halted };
+        group.sharer(1).health = if is_saving { Health::Well } else { Health::Frozen };
         group.pod(2).put(&format!("key {tick}"), "", None);
         group.run_for(TICK_MS);
     }
@@ -279,7 +279,7 @@ fn a_roll_out_sets_nothing_aside() {
 #[test]
 fn a_follower_exits_only_once_its_writes_are_on_disk() {
     let chosen = Start { interval: SaveInterval::Chosen { ms: 3_600_000 }, ..USUAL };
-    for (health, start) in [(Health::Well, USUAL), (Health::Halted, USUAL), (Health::Well, chosen)]
+    for (health, start) in [(Health::Well, USUAL), (Health::Frozen, USUAL), (Health::Well, chosen)]
     {
         let mut group = Sharers::started_as(2, Locks::Work, start);
         group.sharer(1).health = health;
@@ -305,7 +305,7 @@ fn a_stale_file_brings_no_deleted_key_back() {
         group.sharer(stale).health = Health::CutOff;
         group.pod(stale).put("only in the stale file", "value", None);
         group.run_for(FEW_SECONDS_MS);
-        group.sharer(stale).health = Health::Halted;
+        group.sharer(stale).health = Health::Frozen;
 
         group.pod(fresh).delete("deleted");
         for is_rewritten in [false, true] {
@@ -374,7 +374,7 @@ fn files_that_hold_only_deleted_keys_are_replaced() {
     group.pod(1).put("deleted", "value", None);
     group.run_for(2_000);
 
-    group.sharer(1).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
     group.pod(2).delete("deleted");
     group.pod(2).store().expiry.note_alone();
     group.run_for(45_000);

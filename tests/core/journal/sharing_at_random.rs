@@ -63,9 +63,9 @@ fn check_history(seed: u64, locks: Locks, room: Room) -> usize {
 
     for _ in 0..1_200 {
         let pod = *rng.choice(group.pods.keys()).expect("pods are replaced");
-        let is_running = group.sharer(pod).health != Health::Halted;
+        let is_running = group.sharer(pod).health != Health::Frozen;
         match rng.u16(..400) {
-            0 => group.sharer(pod).health = Health::Halted,
+            0 => group.sharer(pod).health = Health::Frozen,
             1..=4 => group.sharer(pod).health = Health::CutOff,
             5..=8 => group.sharer(pod).health = Health::Well,
             9 if is_running => {
@@ -87,7 +87,7 @@ fn check_history(seed: u64, locks: Locks, room: Room) -> usize {
         }
         group.run_for(TICK_MS);
         for write in &mut promises.unproven {
-            if group.sharer(write.pod).health != Health::Halted {
+            if group.sharer(write.pod).health != Health::Frozen {
                 write.left_ms -= TICK_MS;
             }
         }

@@ -28,7 +28,7 @@ pub enum Locks {
 pub enum Health {
     Well,
     /// It neither saves nor gossips, and keeps the lock.
-    Halted,
+    Frozen,
     /// It saves, but reaches no peer.
     CutOff,
 }
@@ -221,7 +221,7 @@ impl Sharers {
 
 impl Sharer {
     fn save_if_due(&mut self) {
-        if self.health == Health::Halted {
+        if self.health == Health::Frozen {
             return;
         }
 

@@ -99,7 +99,7 @@ fn stale_files_with_a_login(start: Start, is_logged_out: bool) -> Sharers {
 
     // After a new snapshot, the second pod reads the files from their start, with their evidence.
     assert!(group.pod(1).try_save(SaveReason::Exit));
-    group.sharer(1).health = Health::Halted;
+    group.sharer(1).health = Health::Frozen;
 
     let fast_ms = group.now_ms() + LOGIN_TTL_MS + DAY_MS;
     group.pod(2).store().expiry.note_alone();

@@ -19,14 +19,14 @@ fn error_ms(simulator: &Simulator, node: usize) -> u64 {
 }
 
 #[test]
-fn a_process_that_was_halted_does_not_take_the_time_from_what_waited_meanwhile() {
+fn a_process_that_was_frozen_does_not_take_the_time_from_what_waited_meanwhile() {
     for seed in seeds(20) {
         println!("seed {seed}");
         let mut simulator =
             Simulator::new(Settings { seed, nodes: 8, latency_us: 5_000, ..Settings::default() });
         simulator.run_for(5 * SECOND_US);
 
-        simulator.halt(3, (5 + seed) * SECOND_US);
+        simulator.freeze(3, (5 + seed) * SECOND_US);
         simulator.run_for((5 + seed) * SECOND_US);
 
         for _ in 0..1_000 {
@@ -34,7 +34,7 @@ fn a_process_that_was_halted_does_not_take_the_time_from_what_waited_meanwhile()
             assert!(error_ms(&simulator, 3) < 100, "{} ms", error_ms(&simulator, 3));
         }
         assert!(
-            simulator.counters.turns_to_halted_nodes > 0,
+            simulator.counters.turns_to_frozen_nodes > 0,
             "no message has waited for the halted node"
         );
 

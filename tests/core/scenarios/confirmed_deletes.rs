@@ -260,7 +260,7 @@ fn a_replica_that_withholds_the_key_does_not_count() {
 }
 
 /// A load balancer sends each PUT to one node and its DELETE to another, while pods are rolled
-/// out, killed, halted and partitioned.
+/// out, killed, frozen and partitioned.
 fn logouts(seed: u64, tally: &mut Tally) {
     let mut draw = Rng::with_seed(seed);
     let mut simulator = Simulator::new(draw_settings(seed, &mut draw));
@@ -297,7 +297,7 @@ fn logouts(seed: u64, tally: &mut Tally) {
 }
 
 fn draw_running(simulator: &Simulator, draw: &mut Rng) -> Option<usize> {
-    let is_running = |&node: &usize| simulator.nodes[node].halted_until_us <= simulator.now_us();
+    let is_running = |&node: &usize| simulator.nodes[node].frozen_until_us <= simulator.now_us();
     draw.choice(simulator.live().filter(is_running).collect::<Vec<_>>())
 }
 

@@ -78,7 +78,7 @@ fn a_degraded_pod_does_not_keep_a_newcomer_from_a_pod_that_has_the_map() {
         simulator.cut_between(&[0], &[degraded_pod]);
         simulator.run_for(2 * MINUTE_US);
 
-        simulator.halt(0, SECOND_US / 4);
+        simulator.freeze(0, SECOND_US / 4);
         let newcomer = simulator.join();
         time_to_ready_us(&mut simulator, newcomer, MINUTE_US).expect("it reaches both");
         assert!(simulator.nodes[newcomer].has_value("key"), "seed {seed}");

@@ -104,7 +104,7 @@ fn replicas_all_waits_for_a_listed_pod_that_has_not_called_yet() {
     simulator.run_for(3 * SECOND_US);
 
     let newcomer = simulator.join();
-    simulator.halt(newcomer, 10 * SECOND_US);
+    simulator.freeze(newcomer, 10 * SECOND_US);
     simulator.run_for(2 * SECOND_US);
     assert!(!write_to_all(&mut simulator, 0, 5));
 }

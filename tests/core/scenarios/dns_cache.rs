@@ -338,7 +338,7 @@ fn an_unlisted_pod_is_a_replica_only_in_the_place_of_a_listed_one() {
     workload.run_for(SECOND_US);
     assert!(workload.simulator.nodes[writer].has_member(address_of(unlisted)));
 
-    workload.simulator.halt(0, 10 * SECOND_US);
+    workload.simulator.freeze(0, 10 * SECOND_US);
     let key = workload.write(writer);
     workload.simulator.await_replicas(writer, &key, ReplicaCount::AtLeast(1));
     workload.run_for(SECOND_US / 2);

@@ -181,23 +181,23 @@ fn a_node_that_has_been_alone_keeps_its_tombstones_for_a_peer_that_it_cannot_rea
 }
 
 #[test]
-fn records_that_waited_for_a_halted_node_bring_no_deleted_key_back() {
+fn records_that_waited_for_a_frozen_node_bring_no_deleted_key_back() {
     for seed in seeds(5) {
         let mut simulator = ten_nodes(seed);
-        simulator.halt(9, 40 * SECOND_US);
+        simulator.freeze(9, 40 * SECOND_US);
         for node in 0..9 {
             simulator.put(node, &format!("new {node}"), b"value");
         }
         simulator.run_for(2 * SECOND_US);
 
-        // The tombstones do not reach the sockets of the halted node.
+        // The tombstones do not reach the sockets of the frozen node.
         simulator.partition(&[9]);
         for node in 0..9 {
             simulator.delete(node, &format!("new {node}"));
         }
         simulator.run_for(37 * SECOND_US);
         assert!(
-            simulator.counters.turns_to_halted_nodes > 0
+            simulator.counters.turns_to_frozen_nodes > 0
                 && simulator.nodes[0].store.tombstones() == 0
         );
 

@@ -84,9 +84,9 @@ fn holders_after(simulator: &mut Simulator, key: &str, ms: u64) -> usize {
 }
 
 #[test]
-fn a_halted_forwarder_delays_its_subtree_by_one_timeout() {
+fn a_frozen_forwarder_delays_its_subtree_by_one_timeout() {
     let mut simulator = linked();
-    simulator.halt(16, 10 * SECOND_US);
+    simulator.freeze(16, 10 * SECOND_US);
 
     simulator.put(0, "first", b"");
     assert!(holders_after(&mut simulator, "first", 20) < 39, "node 16 is a forwarder");

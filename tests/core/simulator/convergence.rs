@@ -122,7 +122,7 @@ impl Simulator {
     /// Asserts that the cluster time of each running node is at most this far from the true time.
     pub fn check_times(&self, most_ms: u64) {
         let true_ms = self.true_time_ms();
-        for node in self.live().filter(|&node| self.nodes[node].halted_until_us < self.now_us) {
+        for node in self.live().filter(|&node| self.nodes[node].frozen_until_us < self.now_us) {
             let cluster_ms = self.cluster_ms(node);
             assert!(
                 cluster_ms.abs_diff(true_ms) <= most_ms,

@@ -1,7 +1,7 @@
 //! The faults that can be done to processes, clocks and the network.
 
 use super::{Event, Role, Simulator};
-use gossip_sidecar::{Epoch, HEARTBEAT_MS, Halts, Outcome};
+use gossip_sidecar::{Epoch, FreezeDetector, HEARTBEAT_MS, Outcome};
 
 /// The longest time for which a random restart keeps a node down.
 pub(super) const MAX_DOWN_US: u64 = 3_000_000;
@@ -104,30 +104,30 @@ impl Simulator {
     }
 
     /// Stops a process for a time. Its kernel goes on accepting connections, and its clock runs.
-    pub fn halt(&mut self, node: usize, for_us: u64) {
-        self.counters.halts += 1;
+    pub fn freeze(&mut self, node: usize, for_us: u64) {
+        self.counters.freezes += 1;
         let process = &mut self.nodes[node];
-        process.halted_until_us = process.halted_until_us.max(self.now_us + for_us);
+        process.frozen_until_us = process.frozen_until_us.max(self.now_us + for_us);
 
-        // Replays the daemon's heartbeats, to find out whether the process will notice the halt.
-        let mut halts = Halts::default();
+        // Replays the daemon's heartbeats, to find out whether the process will notice the freeze.
+        let mut freezes = FreezeDetector::default();
         let epoch = Epoch::default();
         for uptime_ms in (0..=process.uptime_ms(self.now_us)).step_by(HEARTBEAT_MS as usize) {
-            assert_eq!(halts.heartbeat(uptime_ms), epoch, "a running process feels halted");
+            assert_eq!(freezes.heartbeat(uptime_ms), epoch, "a running process feels halted");
         }
 
-        let resumed_ms = process.uptime_ms(process.halted_until_us);
-        let is_noticed = halts.check_input(epoch, resumed_ms).is_err();
+        let resumed_ms = process.uptime_ms(process.frozen_until_us);
+        let is_noticed = freezes.check_input(epoch, resumed_ms).is_err();
         if is_noticed {
-            process.resumed_us = process.halted_until_us;
+            process.resumed_us = process.frozen_until_us;
         }
     }
 
-    /// Ends a halt of this length as a suspended machine does: the uptime has not counted the halt.
-    pub fn resume_machine(&mut self, node: usize, halted_for_us: u64) {
-        assert!(self.nodes[node].is_halted(self.now_us), "node {node} has run meanwhile");
-        self.nodes[node].started_us += halted_for_us;
-        self.run_for(self.nodes[node].halted_until_us - self.now_us);
+    /// Ends a freeze of this length as a suspended machine does: the uptime has not counted the freeze.
+    pub fn resume_machine(&mut self, node: usize, frozen_for_us: u64) {
+        assert!(self.nodes[node].is_frozen(self.now_us), "node {node} has run meanwhile");
+        self.nodes[node].started_us += frozen_for_us;
+        self.run_for(self.nodes[node].frozen_until_us - self.now_us);
     }
 
     /// Reverts a node that is down to a snapshot of its machine, memory included. The snapshot is
@@ -155,21 +155,21 @@ impl Simulator {
         self.run_gossip(node);
     }
 
-    /// Returns the event to handle now. If a halted process would have to handle it, returns `None`
-    /// and schedules it again for the end of the halt.
-    pub(super) fn put_off_if_halted(&mut self, event: Event) -> Option<Event> {
+    /// Returns the event to handle now. If a frozen process would have to handle it, returns `None`
+    /// and schedules it again for the end of the freeze.
+    pub(super) fn put_off_if_frozen(&mut self, event: Event) -> Option<Event> {
         let Some(node) = self.process_that_handles(&event) else { return Some(event) };
 
-        if self.nodes[node].is_halted(self.now_us) {
+        if self.nodes[node].is_frozen(self.now_us) {
             if let Event::Arrive { id, .. } = event {
-                self.counters.turns_to_halted_nodes += 1;
+                self.counters.turns_to_frozen_nodes += 1;
                 self.time_out(id);
             }
-            self.schedule(self.nodes[node].halted_until_us - self.now_us, event);
+            self.schedule(self.nodes[node].frozen_until_us - self.now_us, event);
             return None;
         }
 
-        // A process closes the connections from before its halt without reading them.
+        // A process closes the connections from before its freeze without reading them.
         if let Event::Arrive { id, to: side, .. } = event {
             if self.sessions[&id].began_us < self.nodes[node].resumed_us {
                 self.time_out(id);

@@ -85,7 +85,7 @@ impl Simulator {
 
     fn is_followed_node_running(&self, index: usize) -> bool {
         let process = &self.nodes[self.followers[index].node];
-        process.is_up && !process.is_halted(self.now_us)
+        process.is_up && !process.is_frozen(self.now_us)
     }
 
     /// Connects a client to the new process, if its node has restarted.

@@ -69,7 +69,7 @@ impl ForgetfulDisk {
         self.state.borrow_mut().fault_in.take().is_some()
     }
 
-    /// Halts whoever makes the next change after this many more, until `meanwhile` has run.
+    /// Freezes whoever makes the next change after this many more, until `meanwhile` has run.
     pub fn pause_after(&self, steps: u64, meanwhile: Box<dyn FnOnce()>) {
         self.state.borrow_mut().pause = Some((steps, meanwhile));
     }

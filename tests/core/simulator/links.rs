@@ -192,8 +192,8 @@ impl Simulator {
         }
 
         let has_restarted = process.incarnation != parcel.incarnation;
-        let was_halted = parcel.opened_us < process.resumed_us;
-        if has_restarted || was_halted {
+        let was_frozen = parcel.opened_us < process.resumed_us;
+        if has_restarted || was_frozen {
             self.counters.pushes_lost += 1;
             self.reset_link(parcel);
             return;

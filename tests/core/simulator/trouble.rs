@@ -1,5 +1,5 @@
 //! Trouble: the random events that pods go through in a real cluster. They are replaced, killed,
-//! halted and cut off, one after the other and several at once.
+//! frozen and cut off, one after the other and several at once.
 //!
 //! Unlike [chaos](super::chaos), trouble includes orderly roll-outs, and its outages end by
 //! themselves.
@@ -11,7 +11,7 @@ use super::{Event, Simulator};
 pub struct Trouble {
     /// The mean time from one event to the next.
     pub every_us: u64,
-    /// The longest outage: a partition, a halt of a process, or a fault of DNS.
+    /// The longest outage: a partition, a freeze of a process, or a fault of DNS.
     pub longest_us: u64,
     /// The least time between two outages. With 0 they may overlap.
     pub calm_us: u64,
@@ -55,7 +55,7 @@ impl Simulator {
             }
             8 => {
                 self.reserve_calm(outage_us, &trouble);
-                self.halt(victim, outage_us);
+                self.freeze(victim, outage_us);
             }
             9 => {
                 self.reserve_calm(outage_us, &trouble);
@@ -104,7 +104,7 @@ impl Simulator {
         }
     }
 
-    /// Ends all trouble, and waits until halted processes run again and drains are over.
+    /// Ends all trouble, and waits until frozen processes run again and drains are over.
     pub fn end_trouble(&mut self) {
         let Some(trouble) = self.settings.trouble.take() else { return };
         self.end_faults();

@@ -196,7 +196,7 @@ impl Simulator {
         let arrival = self.before_merge(node, &message, &exchange.summary());
 
         let purged_before = exchange.summary().purged;
-        // `put_off_if_halted` has turned away what waited during a halt.
+        // `put_off_if_frozen` has turned away what waited during a freeze.
         let next =
             exchange.receive(&mut self.nodes[node].store, message, Fresh::IN_A_TEST, wall_ms);
         self.note_purged(node, exchange.summary().purged - purged_before);

@@ -95,7 +95,7 @@ impl Conditional<'_> {
         let overdue_from = watch.ended.saturating_sub(WAKE_LIMIT);
         let Some(newer) = self.newer_version_shown_before(overdue_from) else { return };
 
-        // The process may have been halted during a disturbance.
+        // The process may have been frozen during a disturbance.
         let overlaps = |span: &Span| span.from < watch.ended && watch.began < span.until;
         if newer.ended > watch.began && !history.disturbances.iter().any(overlaps) {
             verdict.found(Broken::Wait, format!("{newer}\n      but {watch}"));

@@ -114,7 +114,7 @@ fn brings_back_unconfirmed(other: &Absence, absence: &Absence, unconfirmed_from:
 fn unconfirmed_from(absence: &Absence) -> Option<Micros> {
     let window = match absence.departure {
         Departure::Drained => return None,
-        Departure::CutOff | Departure::Halted => SEEN_AFTER,
+        Departure::CutOff | Departure::Frozen => SEEN_AFTER,
         Departure::Killed => SEEN_AFTER + JOURNAL_DELAY,
     };
     Some(absence.left.saturating_sub(window))

@@ -1,7 +1,7 @@
 //! What is done to the nodes.
 //!
 //! A scenario causes one fault that the simulator cannot, since it involves the kernel or libc.
-//! Partitions, kills, halts, power cuts, wrong clocks and long absences are left to the random
+//! Partitions, kills, freezes, power cuts, wrong clocks and long absences are left to the random
 //! episodes of the history, unless those would meet a case too rarely.
 
 // Scenarios, by what they break.

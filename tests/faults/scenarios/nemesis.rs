@@ -4,7 +4,7 @@
 //! nodes that work and agree, and its history is checked by itself. The seed chooses all acts.
 
 use super::look_ups::{BAD_ANSWERS, one_name};
-use super::steps::{DnsAtStart, HALT_LIMIT, cut_power, pin_keys, write_before_leaving};
+use super::steps::{DnsAtStart, FREEZE_LIMIT, cut_power, pin_keys, write_before_leaving};
 use super::{dns_cache, links, shared_volume};
 use crate::clock::Clock;
 use crate::cluster::{LOOK_UP_LIMIT, START_LIMIT};
@@ -46,7 +46,7 @@ type Act = (&'static str, fn(&mut Run) -> Result<(), String>);
 /// The acts that any episode may have.
 const ACTS: [Act; 9] = [
     ("kill", kill),
-    ("halt", halt),
+    ("halt", freeze),
     ("restart", restart),
     ("rolling", rolling),
     ("busy", busy),
@@ -109,7 +109,7 @@ fn draw_acts(run: &mut Run) -> [Act; ACTS_AN_EPISODE] {
     // A setup that exists for one fault always gets that fault.
     let special: Act = match run.cluster.setup {
         Setup::Snapshots => ("power cut", power_cut),
-        Setup::SharedVolume if run.random.bool() => ("hanging saver", shared_volume::halt_saver),
+        Setup::SharedVolume if run.random.bool() => ("hanging saver", shared_volume::freeze_saver),
         Setup::SharedVolume => ("cut-off saver", |run| {
             let exits = run.random.bool();
             shared_volume::cut_off_saver(run, exits).map(drop)
@@ -123,7 +123,7 @@ fn draw_acts(run: &mut Run) -> [Act; ACTS_AN_EPISODE] {
 
 /// Draws at most `most` of the ready nodes, and leaves at least [`UNTOUCHED`] ready ones alone.
 fn victims(run: &mut Run, most: usize) -> Vec<usize> {
-    let ready = run.cluster.running().filter(|node| node.target.was_ready() && !node.is_halted());
+    let ready = run.cluster.running().filter(|node| node.target.was_ready() && !node.is_frozen());
     let mut ready: Vec<usize> = ready.map(|node| node.target.index).collect();
     run.random.shuffle(&mut ready);
 
@@ -170,16 +170,16 @@ fn power_cut(run: &mut Run) -> Result<(), String> {
     cut_power(run, dns)
 }
 
-/// Halts one or two nodes, and sometimes kills another meanwhile.
-fn halt(run: &mut Run) -> Result<(), String> {
-    let halted = victims(run, 2);
+/// Freezes one or two nodes, and sometimes kills another meanwhile.
+fn freeze(run: &mut Run) -> Result<(), String> {
+    let frozen = victims(run, 2);
 
     run.disturbed(|run| {
-        for &index in &halted {
-            run.cluster.nodes[index].halt()?;
+        for &index in &frozen {
+            run.cluster.nodes[index].freeze()?;
         }
-        run.cluster.wait("the nodes are halted", HALT_LIMIT, |cluster| {
-            halted.iter().try_for_each(|&index| cluster.nodes[index].check_halted())
+        run.cluster.wait("the nodes are halted", FREEZE_LIMIT, |cluster| {
+            frozen.iter().try_for_each(|&index| cluster.nodes[index].check_frozen())
         })?;
         let left = Instant::now();
 
@@ -189,10 +189,10 @@ fn halt(run: &mut Run) -> Result<(), String> {
         }
         run.pause_ms(200..4000)?;
 
-        for &index in &halted {
-            run.cluster.nodes[index].check_halted()?;
+        for &index in &frozen {
+            run.cluster.nodes[index].check_frozen()?;
             run.cluster.nodes[index].resume()?;
-            run.record_absence(&[index], Departure::Halted, left);
+            run.record_absence(&[index], Departure::Frozen, left);
             run.cluster.tally.fault("SIGSTOP");
         }
         Ok(())

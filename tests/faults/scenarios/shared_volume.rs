@@ -2,7 +2,7 @@
 //!
 //! Each ends with a power cut, so that the checker finds what only the volume had to keep.
 
-use super::steps::{DnsAtStart, HALT_LIMIT, cut_power, pin_keys, wait_until_saved};
+use super::steps::{DnsAtStart, FREEZE_LIMIT, cut_power, pin_keys, wait_until_saved};
 use crate::cluster::START_LIMIT;
 use crate::history::{Departure, Fate};
 use crate::scenario::{Proof, Run, Scenario, Unfinished, ensure, scenario};
@@ -48,14 +48,14 @@ pub fn wait_until_healed(run: &Run) -> Result<(), String> {
     Ok(())
 }
 
-/// The saver is halted with its lock, until the power fails.
-pub fn halt_saver(run: &mut Run) -> Result<(), String> {
+/// The saver is frozen with its lock, until the power fails.
+pub fn freeze_saver(run: &mut Run) -> Result<(), String> {
     let saver = find_saver(run)?;
 
     run.disturbed(|run| {
-        run.cluster.nodes[saver].halt()?;
-        run.cluster.wait("the saver is halted", HALT_LIMIT, |cluster| {
-            cluster.nodes[saver].check_halted()
+        run.cluster.nodes[saver].freeze()?;
+        run.cluster.wait("the saver is halted", FREEZE_LIMIT, |cluster| {
+            cluster.nodes[saver].check_frozen()
         })?;
         run.cluster.nodes[saver].target.record_end(Fate::Lost);
         run.cluster.tally.fault("hanging saver");

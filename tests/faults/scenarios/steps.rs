@@ -7,7 +7,7 @@ use crate::scenario::{Run, ensure};
 use std::time::Duration;
 
 /// SIGSTOP takes effect within this time.
-pub const HALT_LIMIT: Duration = Duration::from_secs(2);
+pub const FREEZE_LIMIT: Duration = Duration::from_secs(2);
 
 const PINNED_KEYS: usize = 3;
 

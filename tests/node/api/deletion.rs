@@ -138,7 +138,7 @@ fn a_delete_reaches_every_node_and_nothing_is_resurrected() {
     cluster.wait_for_agreement();
 
     // One node misses the deletions.
-    cluster.nodes[2].halt();
+    cluster.nodes[2].freeze();
     for index in 0..20 {
         let target = map_target(&[&format!("key {index}")]);
         assert_eq!(cluster.nodes[0].request("DELETE", &target, &[]).status, 204);

@@ -220,7 +220,7 @@ fn bursts_of_other_keys_reset_no_feed_and_no_client_that_polls_in_a_loop() {
 
     // The node finds all requests at once, and the watched keys come first.
     let mut writers: Vec<_> = (0..12).map(|_| node.client()).collect();
-    node.halt();
+    node.freeze();
     writers[0].send(request_bytes("POST", "/map", &FORM, b"a/1=early&b/1=early"));
     for (number, writer) in writers.iter_mut().enumerate().skip(1) {
         let form: String = (0..1_000).map(|key| format!("bulk/{number}/{key}=v&")).collect();

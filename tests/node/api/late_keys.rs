@@ -115,7 +115,7 @@ fn other_deletions_ask_nobody() {
 fn a_present_key_is_deleted_at_once_and_only_once() {
     let (node, replica) = node_and_replica(&[]);
     node.write("present", "first");
-    replica.halt();
+    replica.freeze();
 
     let mut client = waiting_delete(&node, "/map?k=present&k=absent&replicas=1&wait=60s");
     assert_eq!(node.get("present"), None);
@@ -131,7 +131,7 @@ fn a_present_key_is_deleted_at_once_and_only_once() {
 fn the_deletion_goes_on_when_its_client_has_left() {
     let (node, replica) = node_and_replica(&[]);
     let key = write_late_key(&node, &replica, "late");
-    replica.halt();
+    replica.freeze();
 
     // The second replica does not exist, so the request waits even if the key has arrived by now.
     drop(waiting_delete(&node, &format!("/map/{key}?replicas=2&wait=60s")));

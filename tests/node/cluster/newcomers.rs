@@ -60,8 +60,8 @@ fn newcomers_that_meet_each_other_first_are_not_ready_before_they_meet_the_other
     let old = addresses.start(0, &[("SERVICE_DNS_NAME", &own)]);
     old.write("key", "old");
 
-    // The kernel still accepts connections for a halted node, but nothing answers them.
-    old.halt();
+    // The kernel still accepts connections for a frozen node, but nothing answers them.
+    old.freeze();
     let newcomers = [1, 2].map(|index| addresses.start(index, &settings));
 
     std::thread::scope(|scope| {

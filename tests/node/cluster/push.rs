@@ -71,7 +71,7 @@ fn a_waiter_learns_of_the_expiry_of_a_value_that_came_as_push() {
 }
 
 #[test]
-fn in_a_large_group_heads_pass_writes_on_and_a_halted_one_is_replaced() {
+fn in_a_large_group_heads_pass_writes_on_and_a_frozen_one_is_replaced() {
     let cluster = linked_cluster(20);
 
     let sent = |node: &Node| node.count("nRecordsSent");
@@ -84,7 +84,7 @@ fn in_a_large_group_heads_pass_writes_on_and_a_halted_one_is_replaced() {
     assert!(!heads.is_empty(), "the writer has told everybody itself");
 
     let head = &cluster.nodes[heads[0]];
-    head.halt();
+    head.freeze();
     cluster.nodes[0].write("key", "second");
     let running = heads[1..].iter().chain(&rest).map(|&index| &cluster.nodes[index]);
     wait_for_value(&running.collect::<Vec<_>>(), "key", "second");
@@ -96,13 +96,13 @@ fn in_a_large_group_heads_pass_writes_on_and_a_halted_one_is_replaced() {
 #[test]
 fn a_peer_that_reads_nothing_costs_no_memory_delays_nobody_and_catches_up() {
     let cluster = linked_cluster(3);
-    let [writer, running, halted] = &cluster.nodes[..] else { panic!("there are three") };
+    let [writer, running, frozen] = &cluster.nodes[..] else { panic!("there are three") };
     fill(writer, 0, 5_000, 1_000);
     cluster.wait_for_agreement();
     let before_kib = writer.resident_kib();
 
-    // The writes below amount to 20 MB, which is more than the halted node's sockets hold.
-    halted.halt();
+    // The writes below amount to 20 MB, which is more than the frozen node's sockets hold.
+    frozen.freeze();
     let mut client = writer.client();
     for index in 0..2_000 {
         let value = format!("{index:0>10000}");
@@ -117,7 +117,7 @@ fn a_peer_that_reads_nothing_costs_no_memory_delays_nobody_and_catches_up() {
     });
     assert!(writer.resident_kib() < before_kib + 2_048, "{before_kib} KiB before");
 
-    halted.signal("CONT");
+    frozen.signal("CONT");
     cluster.wait_for_agreement();
 }
 

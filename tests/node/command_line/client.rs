@@ -160,7 +160,7 @@ fn only_probes_give_up_soon_on_a_slow_sidecar() {
     let node = Node::alone(&[]);
     node.write("key", "value");
     let server = node.http.to_string();
-    node.halt();
+    node.freeze();
 
     let mut command = binary();
     command.args(["get", "key", "--server", &server]).stdout(Stdio::piped()).stderr(Stdio::piped());

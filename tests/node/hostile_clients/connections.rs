@@ -87,8 +87,8 @@ fn three_thousand_connections_reset_on_arrival_block_nobody() {
     connect_and_reset(3000);
     assert_healthy(&node);
 
-    // While the node is halted, connections are reset before it can accept them.
-    node.halt();
+    // While the node is frozen, connections are reset before it can accept them.
+    node.freeze();
     connect_and_reset(100);
     node.signal("CONT");
     assert_healthy(&node);

@@ -237,7 +237,7 @@ fn a_new_upload_evicts_no_more_stalled_ones_than_it_needs_and_they_are_told_so()
 }
 
 #[test]
-fn a_halt_of_the_node_does_not_count_against_its_clients() {
+fn a_freeze_of_the_node_does_not_count_against_its_clients() {
     let node = Node::alone(&[("HTTP_THREADS", "1")]);
     let upload = request_bytes("PUT", "/map/value", &[], &[b'x'; MIB]);
     let (start, rest) = upload.split_at(2 * KIB);
@@ -251,7 +251,7 @@ fn a_halt_of_the_node_does_not_count_against_its_clients() {
         }
         eventually("two hold memory", || same(node.count("bodyBytes") >= 2 * MIB as u64, true));
 
-        node.halt();
+        node.freeze();
         std::thread::sleep(Duration::from_secs(3));
         node.signal("CONT");
 

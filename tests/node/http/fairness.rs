@@ -42,7 +42,7 @@ fn progress_ahead_of_short_request(stat: &str, long: impl Fn(u64) -> Vec<u8>) ->
     let mut short = clients.pop().unwrap();
     let before = node.count(stat);
 
-    node.halt();
+    node.freeze();
     for (number, client) in (0..).zip(&mut clients) {
         client.send(long(number));
     }

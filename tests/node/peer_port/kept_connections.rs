@@ -265,11 +265,11 @@ fn an_address_that_comes_back_in_another_cluster_is_refused_on_a_new_connection(
 }
 
 #[test]
-fn a_peer_that_is_halted_fails_and_goes_on_later_without_a_loss() {
+fn a_peer_that_is_frozen_fails_and_goes_on_later_without_a_loss() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 3);
 
-    responder.halt();
+    responder.freeze();
     eventually("an exchange fails", || same(initiator.count("nFailedOutSyncs") > 0, true));
 
     initiator.write("key", "value");

@@ -79,13 +79,13 @@ fn a_line_that_is_no_push_ends_the_link_and_the_records_before_it_stay() {
 }
 
 #[test]
-fn push_that_waited_for_a_halted_process_is_not_merged() {
+fn push_that_waited_for_a_frozen_process_is_not_merged() {
     let node = node();
     let mut stream = link(&node);
 
-    node.halt();
+    node.freeze();
     stream.write_all(record("late").as_bytes()).expect("the kernel takes it");
-    // The halt must last long enough for the node to notice it.
+    // The freeze must last long enough for the node to notice it.
     std::thread::sleep(Duration::from_millis(1600));
     node.signal("CONT");
 

@@ -125,13 +125,13 @@ fn a_responder_that_dribbles_delays_no_other_exchange() {
 }
 
 #[test]
-fn halted_peers_do_not_delay_a_write_to_others() {
+fn frozen_peers_do_not_delay_a_write_to_others() {
     let cluster = Cluster::start(6, &[("SYNC_INTERVAL", "1h"), ("LOG_LEVEL", "info")]);
     cluster.nodes[0].write("key", "before");
     cluster.wait_for("key", "before");
 
-    for halted in &cluster.nodes[2..] {
-        halted.halt();
+    for frozen in &cluster.nodes[2..] {
+        frozen.freeze();
     }
 
     let failures = || cluster.nodes[0].count("nFailedOutSyncs");
@@ -141,8 +141,8 @@ fn halted_peers_do_not_delay_a_write_to_others() {
     assert_eq!(failures(), before, "the write waited for a halted peer to time out");
 
     eventually("a halted one fails", || same(failures() > before, true));
-    for halted in &cluster.nodes[2..] {
-        halted.signal("CONT");
+    for frozen in &cluster.nodes[2..] {
+        frozen.signal("CONT");
     }
     cluster.wait_for("key", "after");
 }

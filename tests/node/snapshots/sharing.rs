@@ -110,7 +110,7 @@ fn pods_without_locks_that_never_meet_lose_nothing_and_tear_no_file() {
 }
 
 #[test]
-fn a_pod_saves_for_itself_while_the_holder_is_halted() {
+fn a_pod_saves_for_itself_while_the_holder_is_frozen() {
     let volume = Volume::new();
     prepare_snapshot(&volume);
     let nodes = start_group(&volume, 2, &[("SNAPSHOT_INTERVAL", "")]);

@@ -127,7 +127,7 @@ impl Node {
     }
 
     /// Stops the process until it gets the signal `CONT`.
-    pub fn halt(&self) {
+    pub fn freeze(&self) {
         self.signal("STOP");
 
         // Each thread keeps serving until it has noticed the signal.

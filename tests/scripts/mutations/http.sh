@@ -42,7 +42,7 @@ mutation "an earlier expiry does not wake the thread that purges" src/node/share
 mutation "sockets are counted without their buffers" src/node/memory/budget.rs \
     'CONNECTION_BYTES + CLIENT_BUFFER_BYTES as u64;' '2 * CONNECTION_BYTES;' --lib memory::budget::
 mutation "a stall of the worker counts against its clients" src/node/memory/rate.rs \
-    '.min(CHECK_INTERVAL)' '' --test node_tests slow_clients::a_halt
+    '.min(CHECK_INTERVAL)' '' --test node_tests slow_clients::a_freeze
 mutation "a change outside LOG_CHANGES is logged with those inside" src/http/logged_client.rs \
     'if !is_chosen {' 'if !is_chosen && false {' --test node_tests api::changes
 mutation "a deletion of a shorter prefix is not logged" src/http/logged_client.rs \

@@ -1,10 +1,10 @@
 # shellcheck shell=bash
 # The rules of src/peer that ../mutations.sh breaks.
 
-mutation "an exchange goes on after a halt" src/peer/socket.rs \
-    'checked.map_err(io::Error::other)' 'checked.or(Ok(Fresh::IN_A_TEST))' --test node_tests peer_port::halts
-mutation "calls that queued up during a halt are served" src/peer/responder.rs \
-    'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::halts
+mutation "an exchange goes on after a freeze" src/peer/socket.rs \
+    'checked.map_err(io::Error::other)' 'checked.or(Ok(Fresh::IN_A_TEST))' --test node_tests peer_port::freeze_detector
+mutation "calls that queued up during a freeze are served" src/peer/responder.rs \
+    'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::freeze_detector
 mutation "strangers take all slots" src/peer/admission.rs \
     'self.max_slots / 2' 'self.max_slots' --lib peer::admission::
 mutation "an idle member makes room before a stranger" src/peer/admission.rs \

@@ -69,7 +69,7 @@ mutation "a node that comes back elsewhere has two votes" src/core/store/peer_cl
 mutation "an isolation of any length counts" src/core/gossip/isolation.rs \
     'passed_ms > self.shortest_ttl_ms / 2' 'passed_ms > 0' \
     --lib isolation::
-mutation "a halted process reads what waited in its sockets" src/core/gossip/isolation.rs \
+mutation "a frozen process reads what waited in its sockets" src/core/gossip/isolation.rs \
     'self.epoch = Epoch { began_at_uptime_ms: uptime_ms };' '' --test core_tests scenarios::isolation::records_that_waited
 mutation "digests are truncated without the salt" src/core/store/digest.rs \
     'self.xor.wrapping_mul(salt | 1)' 'self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::

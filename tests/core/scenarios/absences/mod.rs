@@ -33,7 +33,7 @@ const MAX_TTL_MS: f64 = 366.0 * 86_400_000.0;
 enum Absence {
     Offline,
     /// The process is stopped, and its uptime goes on.
-    Halted,
+    Frozen,
     /// The machine sleeps, and the uptime stands still too.
     Suspended,
     PowerCut,
@@ -175,8 +175,8 @@ impl Group<'_> {
             Absence::Offline => self.simulator.partition(&[node]),
             Absence::PowerCut => self.simulator.power_off(node, &mut self.disks[node]),
             Absence::Drained => self.simulator.shut_down(node, &mut self.disks[node]),
-            Absence::Halted | Absence::Suspended => {
-                self.simulator.halt(node, self.rejoin_us - self.simulator.now_us());
+            Absence::Frozen | Absence::Suspended => {
+                self.simulator.freeze(node, self.rejoin_us - self.simulator.now_us());
             }
         }
         self.absent.push((node, absence));
@@ -328,13 +328,13 @@ impl Group<'_> {
         }
     }
 
-    /// An offline pod, unless another pod is halted. A halt has a fixed end, which leaves no time.
+    /// An offline pod, unless another pod is frozen. A freeze has a fixed end, which leaves no time.
     fn pod_with_open_ended_cut(&self) -> Option<usize> {
-        let is_halt = |absence| matches!(absence, Absence::Halted | Absence::Suspended);
-        let has_halt = self.absent.iter().any(|&(_, absence)| is_halt(absence));
+        let is_freeze = |absence| matches!(absence, Absence::Frozen | Absence::Suspended);
+        let has_freeze = self.absent.iter().any(|&(_, absence)| is_freeze(absence));
 
         let offline = self.absent.iter().find(|&&(_, absence)| absence == Absence::Offline);
-        offline.map(|&(node, _)| node).filter(|_| !has_halt)
+        offline.map(|&(node, _)| node).filter(|_| !has_freeze)
     }
 
     /// For as long as a cache keeps one answer, DNS tells an offline pod that it is the only pod.
@@ -352,7 +352,7 @@ impl Group<'_> {
         self.simulator.heal();
         for &(node, absence) in &absent {
             match absence {
-                Absence::Offline | Absence::Halted => {}
+                Absence::Offline | Absence::Frozen => {}
                 Absence::Suspended => self.simulator.resume_machine(node, self.rejoin_us - left_us),
                 Absence::PowerCut | Absence::Drained => {
                     self.simulator.power_on(node, &mut self.disks[node])
@@ -433,7 +433,7 @@ impl Group<'_> {
         let choices = [
             ("offline", Absence::Offline),
             ("offline", Absence::Offline),
-            ("halted", Absence::Halted),
+            ("halted", Absence::Frozen),
             ("suspended", Absence::Suspended),
             ("power cut", Absence::PowerCut),
             ("drained", Absence::Drained),
@@ -461,8 +461,8 @@ impl Group<'_> {
             }
         }
 
-        // A halt has a fixed end, which leaves no time for the following events.
-        if !matches!(absence, Absence::Halted | Absence::Suspended) {
+        // A freeze has a fixed end, which leaves no time for the following events.
+        if !matches!(absence, Absence::Frozen | Absence::Suspended) {
             if self.happens("the others restart", 4) {
                 self.restart_present();
             }

@@ -53,12 +53,12 @@ fn delayed_writes(simulator: &mut Simulator, replicas: ReplicaCount) -> usize {
 
 /// Whether a write waits for a pod that is slow to answer.
 fn is_awaited(simulator: &mut Simulator, pod: usize, replicas: ReplicaCount) -> bool {
-    let halt_us = SECOND_US / 4;
-    simulator.halt(pod, halt_us);
+    let freeze_us = SECOND_US / 4;
+    simulator.freeze(pod, freeze_us);
     let waited_us = write_us(simulator, replicas);
 
-    simulator.run_for(halt_us);
-    waited_us >= halt_us
+    simulator.run_for(freeze_us);
+    waited_us >= freeze_us
 }
 
 fn fill(simulator: &mut Simulator, kilobytes: u32) {
@@ -87,13 +87,13 @@ fn a_join_among_healthy_pods_takes_a_few_round_trips_and_a_few_calls() {
 #[test]
 fn a_join_delays_the_probe_by_a_second_at_most_and_only_once() {
     let mut simulator = behind_stale_dns(usual_settings(0, 2));
-    simulator.halt(1, 4 * SECOND_US);
+    simulator.freeze(1, 4 * SECOND_US);
     simulator.settings.latency_us = 20_000;
     let pod = simulator.join();
     time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map());
     assert!(!simulator.is_serving(pod) && !simulator.may_lack_keys(pod), "only the probe waits");
 
-    simulator.halt(0, 4 * SECOND_US);
+    simulator.freeze(0, 4 * SECOND_US);
     simulator.run_for(SECOND_US / 2);
     simulator.join();
     simulator.run_for(SECOND_US / 2);
@@ -186,9 +186,9 @@ fn a_pod_that_has_its_map_from_a_draining_pod_confirms_writes_at_once() {
         behind_stale_dns(Settings { has_ready_service: false, ..usual_settings(0, 3) });
     fill(&mut simulator, 10);
 
-    // The drain lasts for as long as the other pods are halted. The new pod finds only pod 1.
-    simulator.halt(0, AT_ONCE_US);
-    simulator.halt(2, AT_ONCE_US);
+    // The drain lasts for as long as the other pods are frozen. The new pod finds only pod 1.
+    simulator.freeze(0, AT_ONCE_US);
+    simulator.freeze(2, AT_ONCE_US);
     simulator.drain(1, 5 * SECOND_US);
     let pod = simulator.join();
     simulator.nodes[pod].cached_answer = Some(vec![to_address(1)]);

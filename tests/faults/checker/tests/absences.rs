@@ -4,7 +4,7 @@ use super::story::{STEP, Story, broken, story};
 use crate::checker::Excuse::{self, TwoParts, Unconfirmed};
 use crate::checker::survival::SPREAD;
 use crate::checker::{Broken, JOURNAL_DELAY, SEEN_AFTER, check};
-use crate::history::Departure::{self, CutOff, Drained, Halted, Killed};
+use crate::history::Departure::{self, CutOff, Drained, Frozen, Killed};
 use crate::history::{Absence, Kind, Micros};
 
 const TTL: Micros = 4_000_000;
@@ -76,7 +76,7 @@ fn a_value_may_come_back_only_if_it_was_stored_just_before_an_abrupt_departure()
     let of_age = |age, how| story().put(0, "a").later(age).depart(&[1], how).delete(0).comes_back();
 
     let windows =
-        [(CutOff, SEEN_AFTER), (Halted, SEEN_AFTER), (Killed, SEEN_AFTER + JOURNAL_DELAY)];
+        [(CutOff, SEEN_AFTER), (Frozen, SEEN_AFTER), (Killed, SEEN_AFTER + JOURNAL_DELAY)];
     for (how, window) in windows {
         assert_eq!(of_age(window - MARGIN, how), Excused(Unconfirmed), "{how:?}");
         assert_eq!(of_age(window + MARGIN, how), RESURRECTED, "{how:?}");

@@ -360,9 +360,9 @@ fn a_blocking_query_returns_as_soon_as_its_process_has_a_change() {
     assert_eq!(late(1).findings(), GOOD, "on another node");
     assert_eq!(never(1).findings(), GOOD, "on another node");
 
-    let mut halted = late(0);
-    halted.history.disturbances.push(Span { from: 0, until: FULL_WAIT });
-    assert_eq!(halted.findings(), GOOD, "the process may have been halted");
+    let mut frozen = late(0);
+    frozen.history.disturbances.push(Span { from: 0, until: FULL_WAIT });
+    assert_eq!(frozen.findings(), GOOD, "the process may have been halted");
 }
 
 #[test]

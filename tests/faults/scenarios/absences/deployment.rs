@@ -348,10 +348,10 @@ impl<'a, 'b> Deployment<'a, 'b> {
                     format!("node {pod} left, and peers lack something")
                 })
             }
-            Departure::Halted => {
-                node.halt()?;
+            Departure::Frozen => {
+                node.freeze()?;
                 self.run.cluster.wait("a pod is halted", LOOK_UP_LIMIT, |cluster| {
-                    cluster.nodes[pod].check_halted()
+                    cluster.nodes[pod].check_frozen()
                 })?;
                 Ok(())
             }
@@ -406,7 +406,7 @@ impl<'a, 'b> Deployment<'a, 'b> {
 
         self.run.cluster.tally.fault(match away.departure {
             Departure::CutOff => "return after a cut",
-            Departure::Halted => "return after SIGSTOP",
+            Departure::Frozen => "return after SIGSTOP",
             Departure::Killed => "return after kill -9",
             Departure::Drained => "return after a drain",
         });

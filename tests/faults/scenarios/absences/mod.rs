@@ -7,7 +7,7 @@ mod deployment;
 mod small_map;
 
 use crate::cluster::LOOK_UP_LIMIT;
-use crate::history::Departure::{self, CutOff, Drained, Halted, Killed};
+use crate::history::Departure::{self, CutOff, Drained, Frozen, Killed};
 use crate::load::Pace;
 use crate::node::Node;
 use crate::scenario::{CauseFault, Proof, Run, Scenario, Unfinished, ensure, scenario};
@@ -37,7 +37,7 @@ const fn situation(name: &'static str, about: &'static str, cause_fault: CauseFa
     scenario(name, about, cause_fault).with(Setup::Absences)
 }
 
-const DEPARTURES: [Departure; 4] = [CutOff, Halted, Killed, Drained];
+const DEPARTURES: [Departure; 4] = [CutOff, Frozen, Killed, Drained];
 /// Keys that a situation writes or deletes in one go, beside what the clients do.
 const BATCH: usize = 30;
 /// The fewest pods that stay. A draining pod hands over to two, and a lone pod purges no
@@ -168,7 +168,7 @@ fn running_out(run: &mut Run) -> Result<Proof, Unfinished> {
     let old = grow(&mut pods, STAYING + 1, BURST)?;
 
     // A pod that was cut off calls again whenever it likes, and would miss the moment.
-    let absent = depart_any(&mut pods, &[Halted, Killed, Drained])?;
+    let absent = depart_any(&mut pods, &[Frozen, Killed, Drained])?;
 
     let deleter = pods.any_present();
     for keys in old.chunks(BURST / BURST_STEPS) {

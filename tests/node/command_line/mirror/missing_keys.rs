@@ -20,7 +20,7 @@ fn start_pair_with_default(defaults: &Scratch, name: &str) -> [Node; 2] {
     nodes
 }
 
-/// Restarts the node while its peer is halted. It gives up waiting at once.
+/// Restarts the node while its peer is frozen. It gives up waiting at once.
 fn restart_cut_off(node: &mut Node, peer: &Node) {
     peer.signal("STOP");
     node.kill();

@@ -92,7 +92,7 @@ fn wait_for_staged(mirror: &Running, files: &Contents) {
     eventually("the check has seen the files", || same(mirror.said().ends_with(&report), true));
 }
 
-/// Halts the mirror for a moment, and goes on with what a power cut would leave of the disk.
+/// Freezes the mirror for a moment, and goes on with what a power cut would leave of the disk.
 fn check_power_cut(disk: &Disk, mirror: &Running, layout: &[&str], node: &Node, map: &Contents) {
     mirror.signal("STOP");
     eventually("the mirror has left its system call", || {

@@ -1,4 +1,4 @@
-//! What reaches a halted process (SIGSTOP, a paused VM) may be long out of date when it resumes.
+//! What reaches a frozen process (SIGSTOP, a paused VM) may be long out of date when it resumes.
 
 use super::{assert_gossips, connect, hello, node, one_key_exchange, record};
 use crate::support::{eventually, same};
@@ -14,7 +14,7 @@ fn reply_on(mut stream: TcpStream) -> String {
 }
 
 #[test]
-fn records_that_waited_for_a_halted_process_are_not_merged() {
+fn records_that_waited_for_a_frozen_process_are_not_merged() {
     let node = node();
 
     let open = |first_turn: String| {
@@ -28,11 +28,11 @@ fn records_that_waited_for_a_halted_process_are_not_merged() {
     let mut active = open(hello("default", "00000007") + &record("before"));
     eventually("an exchange is under way", || same(node.read("before"), "v".into()));
 
-    node.halt();
+    node.freeze();
     idle.write_all(one_key_exchange("idle", "v").as_bytes()).unwrap();
     active.write_all((record("active") + "\n\n").as_bytes()).unwrap();
     let queued = [(); 3].map(|()| open(one_key_exchange("queued", "v")));
-    // The halt must last long enough for the node to notice it.
+    // The freeze must last long enough for the node to notice it.
     std::thread::sleep(Duration::from_millis(1600));
     node.signal("CONT");
 
