@@ -12,7 +12,7 @@ use crate::core::gossip::{
 use crate::core::push::{Batch, Outbox};
 use crate::core::store::Store;
 use crate::node::{Counter, Node};
-use crate::peer::kept::{KeptConnections, Outbound};
+use crate::peer::connection_pool::{ConnectionPool, Outbound};
 use crate::sys::pool::Pool;
 use crate::sys::sync::lock;
 use std::io;
@@ -37,10 +37,10 @@ struct LinkState {
     host: TcpHost,
 }
 
-/// This node and its kept connections, as the loop sees them.
+/// This node and its pooled connections, as the loop sees them.
 struct TcpHost {
     node: Arc<Node>,
-    kept: KeptConnections<Outbound>,
+    connection_pool: ConnectionPool<Outbound>,
     /// Scratch space for encrypting a batch.
     frame: Vec<u8>,
 }
@@ -128,7 +128,7 @@ impl Links {
         let LinkState { gossip, host } = &mut *self.lock();
         let pushed_revision = gossip.lend_link(host, peer);
 
-        let mut outbound = host.kept.take(peer, Instant::now());
+        let mut outbound = host.connection_pool.take(peer, Instant::now());
         host.publish_count();
         outbound.as_mut()?.pushed_revision = pushed_revision;
         outbound
@@ -138,7 +138,7 @@ impl Links {
     pub fn keep(&self, peer: SocketAddr, outbound: Outbound) {
         let LinkState { gossip, host } = &mut *self.lock();
         let is_in_tree = |peer| gossip.pushes_to(peer);
-        host.kept.keep(peer, outbound, &is_in_tree, Instant::now());
+        host.connection_pool.keep(peer, outbound, &is_in_tree, Instant::now());
         host.publish_count();
     }
 
@@ -163,7 +163,7 @@ impl Links {
         if effects.have_members_changed {
             // An address that DNS has dropped may be given to another pod.
             let addresses = node.state().members.addresses();
-            state.host.kept.set_peers(&addresses);
+            state.host.connection_pool.set_peers(&addresses);
             state.host.publish_count();
             node.recheck_confirmations();
         }
@@ -219,7 +219,11 @@ impl LinkState {
 
         Self {
             gossip: GossipLoop::new(scheduler, Outbox::default(), &mut node.state()),
-            host: TcpHost { node: node.clone(), kept: KeptConnections::new(), frame: Vec::new() },
+            host: TcpHost {
+                node: node.clone(),
+                connection_pool: ConnectionPool::new(),
+                frame: Vec::new(),
+            },
         }
     }
 }
@@ -252,18 +256,18 @@ impl GossipHost for TcpHost {
 
     fn has_link(&mut self, peer: SocketAddr) -> bool {
         let key = self.node.secrets.outgoing_key();
-        let outbound = self.kept.touch(peer, Instant::now());
+        let outbound = self.connection_pool.touch(peer, Instant::now());
         outbound.is_some_and(|outbound| outbound.is_link(key.as_slice()))
     }
 
     fn poll_link(&mut self, peer: SocketAddr) -> Result<LinkStatus, LinkClosed> {
         let now = Instant::now();
-        let link = self.kept.touch(peer, now).ok_or(LinkClosed)?;
+        let link = self.connection_pool.touch(peer, now).ok_or(LinkClosed)?;
         link.poll(now).map_err(|error| self.close_broken(peer, &error))
     }
 
     fn transmit(&mut self, peer: SocketAddr, batch: &Batch) -> Result<(), LinkClosed> {
-        let link = self.kept.get(peer).ok_or(LinkClosed)?;
+        let link = self.connection_pool.get(peer).ok_or(LinkClosed)?;
         let sent = link.connection.send_without_waiting(&batch.bytes, &mut self.frame);
         sent.map_err(|error| self.close_broken(peer, &error))?;
 
@@ -277,12 +281,12 @@ impl TcpHost {
         log::debug!("pushing writes to peer {peer} failed: {error}");
         self.node.metrics.count(Counter::ConnectionsReplaced);
 
-        drop(self.kept.take(peer, Instant::now()));
+        drop(self.connection_pool.take(peer, Instant::now()));
         self.publish_count();
         LinkClosed
     }
 
     fn publish_count(&self) {
-        self.node.kept_connections.store(self.kept.count(), Relaxed);
+        self.node.pooled_connections.store(self.connection_pool.count(), Relaxed);
     }
 }

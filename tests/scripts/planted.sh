@@ -79,7 +79,7 @@ changed "a command has another exit code" settings "exit code: 3 instead of 1" s
     'Self::Failed => 1,' 'Self::Failed => 3,'
 changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
-changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/kept.rs \
+changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/connection_pool.rs \
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
 changed "an export has no ttl" '0.2.0 exports' 'has ttl and default' src/cli/commands/scan.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'

@@ -105,7 +105,7 @@ fn process_gauges(node: &Node) -> Vec<Gauge> {
             "open feeds of changes";
         "maxFeeds", "feeds_max", memory.max_feeds(),
             "limit on open feeds";
-        "keptConnections", "peer_connections_kept", node.kept_connections.load(Relaxed),
+        "keptConnections", "peer_connections_kept", node.pooled_connections.load(Relaxed),
             "idle connections that this pod keeps open to peers, for new writes and the next \
              exchange";
         "acceptedConnections", "peer_connections_accepted", node.accepted_connections.load(Relaxed),

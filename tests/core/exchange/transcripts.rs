@@ -41,7 +41,7 @@ fn caller() -> ExchangeParams {
 }
 
 #[test]
-fn an_idle_exchange_matches_its_transcript_on_a_new_and_on_a_kept_connection() {
+fn an_idle_exchange_matches_its_transcript_on_a_new_and_on_a_pooled_connection() {
     let fruit = [written("apple", 1, 0xa11c_e001), written("pear", 2, 0xb0b0_0002)];
     for (name, initiator) in [("idle", caller()), ("idle-kept", member())] {
         let (mut alice, mut bob) = alice_and_bob(&fruit, &fruit);

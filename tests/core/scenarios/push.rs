@@ -57,7 +57,7 @@ fn under_a_flood_few_records_are_sent_in_vain() {
 }
 
 #[test]
-fn a_write_crosses_between_two_sites_once_and_most_rounds_stay_on_kept_connections() {
+fn a_write_crosses_between_two_sites_once_and_most_rounds_stay_on_pooled_connections() {
     let period = steady(Settings { nodes: 64, writes_a_second: 30.0, ..Settings::default() });
     let crossings =
         period.count(|total| total.pushes_between_halves) / period.count(|total| total.writes);

@@ -32,7 +32,7 @@ fn cost(simulator: &mut Simulator) -> Cost {
 }
 
 #[test]
-fn at_rest_a_node_looks_up_and_calls_every_30_s_on_a_kept_connection() {
+fn at_rest_a_node_looks_up_and_calls_every_30_s_on_a_pooled_connection() {
     for nodes in [2, 3, 40] {
         let cost = cost(&mut rested(Settings { nodes, ..Settings::default() }));
         println!("{nodes} nodes: {cost:?}");

@@ -1,6 +1,6 @@
 //! Exchanges that stand in for links, and forwarders that are replaced.
 //!
-//! Pushes travels down a tree on kept connections, called *links*. A *forwarder* is a peer that
+//! Pushes travels down a tree on pooled connections, called *links*. A *forwarder* is a peer that
 //! passes our pushes on to a part of the tree; a *leaf* passes nothing on. The node under test has
 //! the address 0, so its forwarders are at the powers of two.
 

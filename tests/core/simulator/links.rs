@@ -1,6 +1,6 @@
 //! Pushes on the simulated connections: sending it, losing it on the way, and reading it.
 //!
-//! A *link* is a kept connection that may carry pushes. The core's gossip loop and [`PushReader`]
+//! A *link* is a pooled connection that may carry pushes. The core's gossip loop and [`PushReader`]
 //! run here as they do in the sidecar; this file stands in for the sockets.
 
 use super::connections::Fate;
@@ -69,20 +69,20 @@ impl GossipHost for Host<'_> {
     fn has_link(&mut self, peer: SocketAddr) -> bool {
         let process = &mut self.simulator.nodes[self.node];
         let resumed_us = process.resumed_us;
-        let Some(kept) = process.kept_to(peer, self.simulator.now_us) else { return false };
+        let Some(pooled) = process.pooled_to(peer, self.simulator.now_us) else { return false };
 
-        kept.push == PushSupport::Agreed && kept.opened_us >= resumed_us
+        pooled.push == PushSupport::Agreed && pooled.opened_us >= resumed_us
     }
 
     /// A simulated link always has room.
     fn poll_link(&mut self, peer: SocketAddr) -> Result<LinkStatus, LinkClosed> {
         let process = &mut self.simulator.nodes[self.node];
-        let kept = process.kept_to(peer, self.simulator.now_us).ok_or(LinkClosed)?;
-        if kept.fate != Fate::Reset {
-            return Ok(LinkStatus { ack: kept.answer.take(), has_room: true });
+        let pooled = process.pooled_to(peer, self.simulator.now_us).ok_or(LinkClosed)?;
+        if pooled.fate != Fate::Reset {
+            return Ok(LinkStatus { ack: pooled.answer.take(), has_room: true });
         }
 
-        process.kept.retain(|kept| kept.peer != peer);
+        process.pooled.retain(|pooled| pooled.peer != peer);
         Err(LinkClosed)
     }
 
@@ -106,19 +106,19 @@ impl Simulator {
         let arrives_us = self.nodes[from].busy_until_us.max(now_us) + self.draw_latency_us();
 
         let sender = self.nodes[from].store.node();
-        let kept = self.nodes[from].kept_to(peer, now_us).expect("there is a link");
-        kept.used_us = now_us;
-        if kept.fate != Fate::Open {
+        let pooled = self.nodes[from].pooled_to(peer, now_us).expect("there is a link");
+        pooled.used_us = now_us;
+        if pooled.fate != Fate::Open {
             self.counters.pushes_lost += 1;
             return;
         }
-        kept.fate = fate;
-        kept.arrives_us = kept.arrives_us.max(arrives_us);
+        pooled.fate = fate;
+        pooled.arrives_us = pooled.arrives_us.max(arrives_us);
 
-        let after_us = kept.arrives_us - now_us;
-        let link = kept.id;
-        let incarnation = kept.incarnation;
-        let opened_us = kept.opened_us;
+        let after_us = pooled.arrives_us - now_us;
+        let link = pooled.id;
+        let incarnation = pooled.incarnation;
+        let opened_us = pooled.opened_us;
         let parcel = Parcel { from, sender, link, to, incarnation, opened_us, bytes };
         self.schedule(after_us, Event::Push(Box::new(parcel)));
 
@@ -168,14 +168,15 @@ impl Simulator {
 
     /// An answer reaches the sender's socket. It wakes no thread, and waits there until it is read.
     pub(super) fn answer_arrives(&mut self, node: usize, link: u64, answer: LinkAnswer) {
-        let Some(kept) = self.nodes[node].kept.iter_mut().find(|kept| kept.id == link) else {
+        let Some(pooled) = self.nodes[node].pooled.iter_mut().find(|pooled| pooled.id == link)
+        else {
             return;
         };
 
         match answer {
-            LinkAnswer::Reset => kept.fate = Fate::Reset,
-            LinkAnswer::Ack { .. } if kept.fate == Fate::Reset => {}
-            LinkAnswer::Ack { index } => kept.answer = kept.answer.max(Some(index)),
+            LinkAnswer::Reset => pooled.fate = Fate::Reset,
+            LinkAnswer::Ack { .. } if pooled.fate == Fate::Reset => {}
+            LinkAnswer::Ack { index } => pooled.answer = pooled.answer.max(Some(index)),
         }
     }
 }

@@ -71,7 +71,7 @@ fn an_answer_that_is_merely_late_does_not_point_to_the_mtu() {
 }
 
 #[test]
-fn a_kept_connection_that_was_dropped_while_idle_does_not_point_to_the_mtu() {
+fn a_pooled_connection_that_was_dropped_while_idle_does_not_point_to_the_mtu() {
     let (node, listener) = node_and_peer();
     let kept = accept_call(&listener);
     say(&kept, "done 00000007 0 0\n");

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Idle connections to the peers that we send pushes to. `C` is a connection, or a stand-in in tests.
-pub struct KeptConnections<C> {
+pub struct ConnectionPool<C> {
     idle: Vec<Idle<C>>,
     capacity: usize,
 }
@@ -27,7 +27,7 @@ struct Idle<C> {
     connection: C,
 }
 
-impl<C> KeptConnections<C> {
+impl<C> ConnectionPool<C> {
     pub fn new() -> Self {
         Self { idle: Vec::new(), capacity: 0 }
     }
@@ -166,14 +166,14 @@ mod tests {
     fn a_connection_is_taken_once() {
         let now = Instant::now();
         let peers = peers(2);
-        let mut kept = KeptConnections::new();
-        kept.set_peers(&peers);
-        kept.keep(peers[0], 'a', &|_| false, now);
-        kept.keep(peers[1], 'b', &|_| false, now);
+        let mut pool = ConnectionPool::new();
+        pool.set_peers(&peers);
+        pool.keep(peers[0], 'a', &|_| false, now);
+        pool.keep(peers[1], 'b', &|_| false, now);
 
-        assert_eq!(kept.take(peers[1], now), Some('b'));
-        assert_eq!(kept.take(peers[1], now), None);
-        assert_eq!(kept.take(peers[0], now), Some('a'));
+        assert_eq!(pool.take(peers[1], now), Some('b'));
+        assert_eq!(pool.take(peers[1], now), None);
+        assert_eq!(pool.take(peers[0], now), Some('a'));
     }
 
     #[test]
@@ -181,19 +181,19 @@ mod tests {
         let began = Instant::now();
         let peers = peers(40);
         let is_in_tree = |peer| peer == peers[0];
-        let mut kept = KeptConnections::new();
-        kept.set_peers(&peers);
+        let mut pool = ConnectionPool::new();
+        pool.set_peers(&peers);
         let capacity = connections_to_keep(peers.len());
         for (index, &peer) in peers[..capacity].iter().enumerate() {
-            kept.keep(peer, index, &is_in_tree, after(began, index));
+            pool.keep(peer, index, &is_in_tree, after(began, index));
         }
 
         let now = after(began, 100);
-        assert!(kept.touch(peers[1], now).is_some());
-        kept.keep(peers[20], 20, &is_in_tree, now);
+        assert!(pool.touch(peers[1], now).is_some());
+        pool.keep(peers[20], 20, &is_in_tree, now);
 
-        assert_eq!(kept.count(), capacity);
-        let left = [0, 1, 2, 3, 20].map(|index| kept.take(peers[index], now));
+        assert_eq!(pool.count(), capacity);
+        let left = [0, 1, 2, 3, 20].map(|index| pool.take(peers[index], now));
         assert_eq!(left, [Some(0), Some(1), None, Some(3), Some(20)]);
     }
 
@@ -201,16 +201,16 @@ mod tests {
     fn idle_and_delisted_connections_are_closed() {
         let now = Instant::now();
         let peers = peers(3);
-        let mut kept = KeptConnections::new();
-        kept.set_peers(&peers);
+        let mut pool = ConnectionPool::new();
+        pool.set_peers(&peers);
         for (index, &peer) in peers.iter().enumerate() {
-            kept.keep(peer, index, &|_| true, after(now, index));
+            pool.keep(peer, index, &|_| true, after(now, index));
         }
 
-        kept.set_peers(&peers[..2]);
-        assert_eq!(kept.take(peers[2], now), None);
-        assert_eq!(kept.take(peers[0], now + IDLE_TIMEOUT), None);
-        assert_eq!(kept.take(peers[1], now + IDLE_TIMEOUT), Some(1));
-        assert_eq!(kept.count(), 0);
+        pool.set_peers(&peers[..2]);
+        assert_eq!(pool.take(peers[2], now), None);
+        assert_eq!(pool.take(peers[0], now + IDLE_TIMEOUT), None);
+        assert_eq!(pool.take(peers[1], now + IDLE_TIMEOUT), Some(1));
+        assert_eq!(pool.count(), 0);
     }
 }

@@ -130,7 +130,7 @@ fn a_node_opens_one_connection_for_many_exchanges() {
 }
 
 #[test]
-fn a_peer_that_closes_kept_connections_has_not_failed() {
+fn a_peer_that_closes_pooled_connections_has_not_failed() {
     let (initiator, responder) = pair();
     wait_for_exchanges(&initiator, 1);
     let failures_before = initiator.count("nFailedOutSyncs");
@@ -159,7 +159,7 @@ fn a_peer_that_closes_kept_connections_has_not_failed() {
     assert!(failure_lines.all(|line| line.contains("too many exchanges")), "{log}");
 }
 
-/// The time within which a node waits for the first byte on a kept connection.
+/// The time within which a node waits for the first byte on a pooled connection.
 const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(1);
 
 /// Starts a node whose only peer is the test. After one exchange, `end` does something to the kept
@@ -211,7 +211,7 @@ fn respond(mut stream: &TcpStream) {
 }
 
 #[test]
-fn a_kept_connection_that_is_closed_is_replaced_at_once() {
+fn a_pooled_connection_that_is_closed_is_replaced_at_once() {
     // A node that missed the close, and waited for a byte instead, would take at least this long.
     let at_once = FIRST_BYTE_LIMIT - Duration::from_millis(100);
     assert_beats_timeout(at_once, || {
@@ -220,7 +220,7 @@ fn a_kept_connection_that_is_closed_is_replaced_at_once() {
 }
 
 #[test]
-fn a_kept_connection_whose_peer_has_vanished_is_replaced_within_the_first_byte_limit() {
+fn a_pooled_connection_whose_peer_has_vanished_is_replaced_within_the_first_byte_limit() {
     // The timeout for later bytes, five seconds, must not apply.
     assert_beats_timeout(FIRST_BYTE_LIMIT + Duration::from_secs(2), || time_to_replace(|_| {}));
 }
