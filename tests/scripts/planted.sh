@@ -48,7 +48,7 @@ planted "a node that starts says that a key is absent" '^   FAILED: Early: it di
     'self.is_searching() && may_have_peers' 'false && may_have_peers'
 # The new pod is ready before it has met anybody. If the old pods do not find it in time, that ends the run before the checker's turn.
 scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early|handed over to nobody' src/core/gossip/lifecycle.rs \
-    'self.hidden_at_ms = Some(uptime_ms);' ''
+    'self.stale_dns_at_ms = Some(uptime_ms);' ''
 scenario dns-cache "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
     'self.unlisted_peers.contact_candidates();' ''
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/map.rs \

@@ -92,7 +92,7 @@ pub fn why_incomplete(members: &Members) -> Option<&'static str> {
 
 /// Whether DNS may be hiding the group from this pod: DNS omits the pod, and no member with
 /// the map has answered us yet.
-pub fn may_be_hidden(members: &Members) -> bool {
+pub fn may_dns_hide_peers(members: &Members) -> bool {
     members.discovery.omits_us() && members.admitted_ms.is_none()
 }
 

@@ -112,8 +112,8 @@ cache "an unlisted pod never counts" confirmations.rs 'wanted.saturating_sub(lis
 cache "an answer without the pod is believed" discovery.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
 cache "the declared time is ignored" lifecycle.rs 'discovery.is_cache_time_declared()' 'false'
 cache "the wait outlasts an older startup probe" lifecycle.rs 'discovery.is_cache_time_declared()' 'true'
-cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::Hidden' 'self.phase < Phase::Hidden'
-cache "peers that DNS reveals late get no time" lifecycle.rs 'hidden_at_ms + self.timeout.ms()' 'hidden_at_ms + 1'
+cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::AwaitingFreshDns' 'self.phase < Phase::AwaitingFreshDns'
+cache "peers that DNS reveals late get no time" lifecycle.rs 'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1'
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
 cache "a guest is taken for a new pod" members.rs '&& summary.peer_asks_for_addresses' ''
 replacement "the last copy does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'
