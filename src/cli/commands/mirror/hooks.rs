@@ -25,7 +25,7 @@ pub struct Hooks<'a> {
 }
 
 struct Hook<'a> {
-    action: Action<'a>,
+    action: HookAction<'a>,
     on_failure: OnFailure,
     time_limit: Option<Duration>,
     due_at: Option<Instant>,
@@ -33,7 +33,7 @@ struct Hook<'a> {
     pause: Option<Duration>,
 }
 
-enum Action<'a> {
+enum HookAction<'a> {
     Command(&'a str),
     Request(ReloadUrl<'a>),
     Signal(ProcessSignal<'a>),
@@ -65,17 +65,17 @@ impl<'a> Hooks<'a> {
 
         let mut reloads = Vec::new();
         if let Some(command) = line.option("exec") {
-            reloads.push(hook(Action::Command(command), line.has("retry")));
+            reloads.push(hook(HookAction::Command(command), line.has("retry")));
         }
         if let Some(url) = line.option("reload-url") {
-            reloads.push(hook(Action::Request(ReloadUrl::parse(url)?), true));
+            reloads.push(hook(HookAction::Request(ReloadUrl::parse(url)?), true));
         }
         if let Some(process) = line.option("reload-process") {
             let signal = ProcessSignal::new(process, line.option("reload-signal"))?;
-            reloads.push(hook(Action::Signal(signal), true));
+            reloads.push(hook(HookAction::Signal(signal), true));
         }
 
-        let check = line.option("check").map(|command| hook(Action::Command(command), true));
+        let check = line.option("check").map(|command| hook(HookAction::Command(command), true));
         Ok(Self { check, reloads })
     }
 
@@ -108,7 +108,7 @@ impl<'a> Hooks<'a> {
 
     pub fn request_reload(&mut self, changed_at: Instant) {
         for reload in &mut self.reloads {
-            if let Action::Signal(signal) = &mut reload.action {
+            if let HookAction::Signal(signal) = &mut reload.action {
                 signal.note_change(changed_at);
             }
             reload.due_at = Some(Instant::now());
@@ -141,12 +141,12 @@ impl Hook<'_> {
     fn run(&mut self, staged: Option<&Path>, consequence: &str) -> CommandResult<bool> {
         let name = self.action.name();
         let outcome = match &mut self.action {
-            Action::Command(command) => {
+            HookAction::Command(command) => {
                 run_command(command, staged, Watchdog { name: &name, limit: self.time_limit })?
             }
-            Action::Request(url) => url
+            HookAction::Request(url) => url
                 .request(Watchdog { name: &name, limit: self.time_limit.or(Some(URL_TIME_LIMIT)) }),
-            Action::Signal(signal) => signal.send(),
+            HookAction::Signal(signal) => signal.send(),
         };
 
         self.due_at = None;
@@ -172,7 +172,7 @@ impl Hook<'_> {
     }
 }
 
-impl Action<'_> {
+impl HookAction<'_> {
     fn name(&self) -> String {
         match self {
             Self::Command(command) => format!("{command:?}"),
