@@ -23,7 +23,7 @@ mod dev;
 mod demo;
 
 use self::command_line::CommandLine;
-use self::error::{Cause, CommandError, CommandResult, failed, usage};
+use self::error::{CommandError, CommandResult, ErrorCause, failed, usage};
 use self::output::{note, print};
 use crate::config::{self, Config};
 use crate::daemon::{self, Secrets};
@@ -90,7 +90,7 @@ fn run_daemon(line: &CommandLine, config: Config) -> CommandResult {
     daemon::serve(config, secrets, &on_ready).map_err(|error| {
         // Through the logger, so that a blocked stderr cannot prevent the exit.
         logger::print(format!("gossip-sidecar: {error}"));
-        CommandError::silent(Cause::Failed)
+        CommandError::silent(ErrorCause::Failed)
     })
 }
 

@@ -3,7 +3,7 @@
 //! Keys and values are untrusted, since any client may have written them. On a terminal they are
 //! escaped, so that they cannot send control sequences or fake further lines of output.
 
-use super::error::{Cause, CommandError, CommandResult, failed};
+use super::error::{CommandError, CommandResult, ErrorCause, failed};
 use crate::api::encoding::Sink;
 use crate::api::unprintable::disturbs_display;
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -18,7 +18,7 @@ pub fn print(text: &[u8]) -> CommandResult {
     };
 
     written.map_err(|error| match error.kind() {
-        ErrorKind::BrokenPipe => CommandError::silent(Cause::OutputClosed),
+        ErrorKind::BrokenPipe => CommandError::silent(ErrorCause::OutputClosed),
         _ => failed(format!("cannot write to standard output: {error}")),
     })
 }

@@ -6,7 +6,7 @@ use crate::api::problems::{PENDING_LABEL, POLICY_ADVICE, ProblemKind};
 use crate::api::room::ROOM_HEADER;
 use crate::cli::client::{self, ApiClient, ClientResponse};
 use crate::cli::command_line::CommandLine;
-use crate::cli::error::{Cause, CommandError, CommandResult, failed, usage};
+use crate::cli::error::{CommandError, CommandResult, ErrorCause, failed, usage};
 use crate::cli::output::{note, print};
 use crate::config::{Config, Host};
 use crate::daemon::{dns_lag_ms, look_up_once};
@@ -50,7 +50,7 @@ pub fn run(line: &CommandLine) -> CommandResult {
     // An error in printing is not returned: that of a closed pipe has exit code 0, which would make
     // the check succeed.
     let _ = print(report.problem_lines.as_bytes());
-    Err(CommandError::silent(Cause::Failed))
+    Err(CommandError::silent(ErrorCause::Failed))
 }
 
 /// Right after a roll-out, a DNS cache lists the old pods instead of the new ones. So while a pod

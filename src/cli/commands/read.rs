@@ -8,7 +8,7 @@ use crate::api::json_input::Json;
 use crate::api::listing::folder_of;
 use crate::api::response::JSON;
 use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
-use crate::cli::error::{Cause, CommandResult, failed, succeed_if};
+use crate::cli::error::{CommandResult, ErrorCause, failed, succeed_if};
 use crate::cli::output::{note, print, print_pair, print_pairs, stdout_is_terminal};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -216,7 +216,7 @@ pub fn show(client: &ApiClient<'_>, target: &str) -> CommandResult {
     let response = client.get_with_headers(target, accept.as_slice())?;
 
     match print(&response.body) {
-        Err(error) if error.cause != Cause::OutputClosed => Err(error),
+        Err(error) if error.cause != ErrorCause::OutputClosed => Err(error),
         // A closed pipe normally means exit code 0. Here that would make a failed probe succeed.
         _ => succeed_if(response.status == 200),
     }
