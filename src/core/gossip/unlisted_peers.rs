@@ -26,7 +26,7 @@ const MAX_PROCESSES: usize = 1024;
 pub(super) struct UnlistedPeers {
     unlisted: Vec<UnlistedPeer>,
     /// The processes that this node has been in contact with.
-    processes: VecDeque<Contact>,
+    processes: VecDeque<KnownProcess>,
     lifetime_ms: u64,
 }
 
@@ -58,7 +58,7 @@ enum Standing {
 
 /// The contact that this node has had with one process.
 #[derive(Clone, Copy)]
-pub(super) struct Contact {
+pub(super) struct KnownProcess {
     node: u32,
     pub has_responded: bool,
     /// Whether it has called us as a new pod does.
@@ -193,13 +193,14 @@ impl UnlistedPeers {
 // Processes, by whose ids a newcomer is recognised.
 impl UnlistedPeers {
     /// Returns the contact before this call, if there was any.
-    pub fn note_caller(&mut self, node: u32, has_joined: bool) -> Option<Contact> {
-        self.note_process(Contact { node, has_responded: false, has_joined })
+    pub fn note_caller(&mut self, node: u32, has_joined: bool) -> Option<KnownProcess> {
+        self.note_process(KnownProcess { node, has_responded: false, has_joined })
     }
 
     /// Returns whether the process has responded for the first time.
     pub fn note_responder(&mut self, node: u32) -> bool {
-        let earlier = self.note_process(Contact { node, has_responded: true, has_joined: false });
+        let earlier =
+            self.note_process(KnownProcess { node, has_responded: true, has_joined: false });
         earlier.is_none_or(|earlier| !earlier.has_responded)
     }
 
@@ -209,7 +210,7 @@ impl UnlistedPeers {
     }
 
     /// Returns the contact before this one.
-    fn note_process(&mut self, mut contact: Contact) -> Option<Contact> {
+    fn note_process(&mut self, mut contact: KnownProcess) -> Option<KnownProcess> {
         let index = self.processes.iter().rposition(|earlier| earlier.node == contact.node);
         let earlier = index.and_then(|index| self.processes.remove(index));
         if let Some(earlier) = earlier {
