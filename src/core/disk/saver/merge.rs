@@ -52,7 +52,7 @@ impl MergedFiles {
         // The checksum and the evidence come after the records, so the first pass only compares.
         let seen = host.ask(|store, _| store.vector_including_self());
         let mut lack = Lack::default();
-        let compare = &mut |record: &Entry| lack.compare(record, &Evidence::default(), host);
+        let compare = &mut |record: &Entry| lack.compare(record, &FileEvidence::default(), host);
         let read = FilePair::read(volume, name, cluster, &mut only_records(compare))?;
         let Some((pair, history)) = read else { return Ok(None) };
 
@@ -64,7 +64,7 @@ impl MergedFiles {
         };
 
         // Deleted keys need no room, so they are left out before the room is checked.
-        let evidence = Evidence::new(&history, &seen);
+        let evidence = FileEvidence::new(&history, &seen);
         if lack.has_absent_key {
             lack = Lack::default();
             read_again(&mut |record| lack.compare(record, &evidence, host))?;
@@ -89,7 +89,7 @@ impl MergedFiles {
     /// from their start: they were replaced, or a record needs the proof.
     pub fn read_on(mut self, volume: &mut dyn Volume, host: &mut dyn SaverHost) -> Option<Self> {
         let Self { pair, waiting, .. } = self;
-        let merge = &mut |record: &Entry| self.merge(record, &Evidence::default(), host);
+        let merge = &mut |record: &Entry| self.merge(record, &FileEvidence::default(), host);
         let pair = pair.read_on(volume, &mut only_records(merge))?;
 
         (self.waiting == waiting).then_some(Self { pair, ..self })
@@ -100,7 +100,12 @@ impl MergedFiles {
     }
 
     /// Merges the record if it deletes a stored value, which takes no room.
-    fn merge_deletion(&mut self, record: &Entry, evidence: &Evidence, host: &mut dyn SaverHost) {
+    fn merge_deletion(
+        &mut self,
+        record: &Entry,
+        evidence: &FileEvidence,
+        host: &mut dyn SaverHost,
+    ) {
         let deletes_stored_value = record.is_tombstone()
             && host.ask(|store, wall_ms| store.has_stored_value(record.key(), wall_ms));
         if deletes_stored_value {
@@ -108,7 +113,7 @@ impl MergedFiles {
         }
     }
 
-    fn merge(&mut self, record: &Entry, evidence: &Evidence, host: &mut dyn SaverHost) {
+    fn merge(&mut self, record: &Entry, evidence: &FileEvidence, host: &mut dyn SaverHost) {
         let uptime_ms = host.uptime_ms();
         host.with_store(&mut |store, wall_ms| {
             if !evidence.is_missed(record, store, wall_ms) {
@@ -127,12 +132,12 @@ impl MergedFiles {
 
 /// What the files say of the values that the store has had. The default is nothing.
 #[derive(Default)]
-struct Evidence {
+struct FileEvidence {
     had: SeenVersions,
     watermarks_of_files: ExpiryWatermarks,
 }
 
-impl Evidence {
+impl FileEvidence {
     fn new(history: &History, seen_by_store: &[VectorItem]) -> Self {
         Self {
             had: history.had_by(seen_by_store),
@@ -163,7 +168,7 @@ struct Lack {
 }
 
 impl Lack {
-    fn compare(&mut self, record: &Entry, evidence: &Evidence, host: &mut dyn SaverHost) {
+    fn compare(&mut self, record: &Entry, evidence: &FileEvidence, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, wall_ms| {
             if !evidence.is_missed(record, store, wall_ms) {
                 return;
