@@ -89,13 +89,13 @@ struct Found {
 
 /// Why it is not known whether the name has addresses.
 #[derive(Clone, Copy)]
-struct Failure {
+struct LookUpFailure {
     reason: &'static str,
     /// Whether a nameserver that need not know the name has denied it.
     is_denied: bool,
 }
 
-type LookUpResult = Result<Found, Failure>;
+type LookUpResult = Result<Found, LookUpFailure>;
 
 impl Resolver {
     /// A resolver for `name`, whose addresses get `port`.
@@ -135,7 +135,7 @@ impl Resolver {
                 report(found.into_resolution());
                 Ok(address_count)
             }
-            Err(Failure { reason, is_denied }) => {
+            Err(LookUpFailure { reason, is_denied }) => {
                 report(if is_denied { Resolution::Unconfirmed } else { Resolution::Unknown });
                 Err(reason)
             }
@@ -194,7 +194,7 @@ impl Resolver {
     fn find_in_hosts_file(&mut self) -> LookUpResult {
         let addresses = self.system.resolve(SYSTEM_TIMEOUT);
         if addresses.is_empty() {
-            return Err(Failure { reason: "/etc/hosts gives no address", is_denied: false });
+            return Err(LookUpFailure { reason: "/etc/hosts gives no address", is_denied: false });
         }
 
         self.answered_by = AnsweredBy::System;
@@ -252,7 +252,7 @@ impl Resolver {
     ) -> LookUpResult {
         let own_family = self.own_family(own_ip);
         let nameserver_set = self.nameserver_set.clone();
-        let mut failure: Option<Failure> = None;
+        let mut failure: Option<LookUpFailure> = None;
 
         for index in 0..nameserver_set.order.full_names.len() {
             let replies = nameserver_set.ask(index, own_family, &mut |so_far| {
@@ -271,7 +271,7 @@ impl Resolver {
             // The name is denied only if it is denied in every search domain.
             if let Err(latest) = self.weigh_denials(&replies, own_family) {
                 let is_denied = latest.is_denied && failure.is_none_or(|earlier| earlier.is_denied);
-                failure = Some(Failure { is_denied, ..latest });
+                failure = Some(LookUpFailure { is_denied, ..latest });
             }
 
             // A passing failure of the name that worked is no reason to try the next search domain.
@@ -287,7 +287,11 @@ impl Resolver {
     }
 
     /// Whether replies without any address show that a full name does not exist.
-    fn weigh_denials(&self, replies: &RepliesByServer, own_family: Family) -> Result<(), Failure> {
+    fn weigh_denials(
+        &self,
+        replies: &RepliesByServer,
+        own_family: Family,
+    ) -> Result<(), LookUpFailure> {
         let mut is_denied = false;
         let mut failure_reason = None;
 
@@ -298,7 +302,7 @@ impl Resolver {
                 Err(reason) => failure_reason = failure_reason.or(Some(reason)),
             }
         }
-        failure_reason.map_or(Ok(()), |reason| Err(Failure { reason, is_denied }))
+        failure_reason.map_or(Ok(()), |reason| Err(LookUpFailure { reason, is_denied }))
     }
 
     fn should_know_name(&self, server: usize) -> bool {
