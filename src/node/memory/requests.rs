@@ -48,11 +48,11 @@ impl Reserved {
         self.growing_bytes + self.final_bytes
     }
 
-    fn sum_for(&mut self, part: Part) -> &mut usize {
+    fn sum_for(&mut self, part: ReservationKind) -> &mut usize {
         match part {
-            Part::Growing => &mut self.growing_bytes,
-            Part::Final => &mut self.final_bytes,
-            Part::Short => &mut self.short_bytes,
+            ReservationKind::Growing => &mut self.growing_bytes,
+            ReservationKind::Final => &mut self.final_bytes,
+            ReservationKind::Short => &mut self.short_bytes,
         }
     }
 
@@ -83,12 +83,12 @@ pub struct RequestReservation {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Held {
-    part: Part,
+    part: ReservationKind,
     bytes: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Part {
+enum ReservationKind {
     Growing,
     /// The request may finish without asking again. It holds all that it can need or, if that is
     /// unknown or too much for the budget, the most that one request can get.
@@ -98,7 +98,7 @@ enum Part {
 }
 
 impl Held {
-    const NOTHING: Self = Self { part: Part::Growing, bytes: 0 };
+    const NOTHING: Self = Self { part: ReservationKind::Growing, bytes: 0 };
 }
 
 impl RequestMemory {
@@ -149,7 +149,7 @@ impl RequestMemory {
         ticket.acquire_in_turn(bytes, || {
             let mut reserved = lock(&self.reserved);
             let fits = reserved.long_bytes() - held.bytes + bytes <= self.max_long_bytes;
-            fits.then(|| reserved.replace(held, Held { part: Part::Final, bytes }))
+            fits.then(|| reserved.replace(held, Held { part: ReservationKind::Final, bytes }))
         })
     }
 
@@ -166,7 +166,7 @@ impl RequestMemory {
 
         let bytes = held.bytes.saturating_add(need.in_all);
         let is_short = bytes <= self.max_short_bytes - reserved.short_bytes;
-        is_short.then(|| reserved.replace(held, Held { part: Part::Short, bytes }))
+        is_short.then(|| reserved.replace(held, Held { part: ReservationKind::Short, bytes }))
     }
 
     fn free_for_long_bytes(&self) -> usize {
@@ -177,7 +177,7 @@ impl RequestMemory {
 impl RequestReservation {
     /// Reserves memory, or queues for it.
     pub fn take(&mut self, need: Need) -> Result<(), InQueue> {
-        if self.held.part == Part::Growing {
+        if self.held.part == ReservationKind::Growing {
             let extended = self.memory.extend(self.held, need, &mut self.ticket);
             self.held = extended.inspect_err(|_| self.rate = None)?;
         }
