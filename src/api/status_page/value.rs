@@ -58,11 +58,11 @@ fn is_json(text: &str, is_whole: bool) -> bool {
 #[derive(Default)]
 struct JsonLayout {
     depth: usize,
-    place: Place,
+    place: JsonPosition,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-enum Place {
+enum JsonPosition {
     #[default]
     OutsideString,
     /// Right behind `{` or `[`, where the next token tells whether a new line is needed.
@@ -74,9 +74,9 @@ enum Place {
 impl JsonLayout {
     fn write(&mut self, out: &mut String, char: char) {
         self.place = match (self.place, char) {
-            (Place::InString, '"') => Place::OutsideString,
-            (Place::InString, '\\') => Place::AfterBackslash,
-            (Place::InString | Place::AfterBackslash, _) => Place::InString,
+            (JsonPosition::InString, '"') => JsonPosition::OutsideString,
+            (JsonPosition::InString, '\\') => JsonPosition::AfterBackslash,
+            (JsonPosition::InString | JsonPosition::AfterBackslash, _) => JsonPosition::InString,
             _ if char.is_ascii_whitespace() => return,
             _ => return self.write_outside_string(out, char),
         };
@@ -90,19 +90,19 @@ impl JsonLayout {
         }
 
         // The contents of brackets get lines of their own, but `{}` and `[]` stay together.
-        let is_after_opening = self.place == Place::AfterOpening;
+        let is_after_opening = self.place == JsonPosition::AfterOpening;
         if is_after_opening != is_closing {
             self.begin_line(out);
         }
         escape_char(out, char);
 
-        self.place = Place::OutsideString;
+        self.place = JsonPosition::OutsideString;
         match char {
             '{' | '[' => {
                 self.depth += 1;
-                self.place = Place::AfterOpening;
+                self.place = JsonPosition::AfterOpening;
             }
-            '"' => self.place = Place::InString,
+            '"' => self.place = JsonPosition::InString,
             ',' => self.begin_line(out),
             ':' => out.push(' '),
             _ => {}
