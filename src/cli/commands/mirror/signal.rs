@@ -50,7 +50,7 @@ pub struct ProcessSignal<'a> {
     has_waited: bool,
 }
 
-struct Process {
+struct LocalProcess {
     pid: Pid,
     parent: i32,
     /// Up to a tick too high.
@@ -94,17 +94,19 @@ impl<'a> ProcessSignal<'a> {
         let age_of_files = self.changed_at.elapsed();
         let entries = fs::read_dir("/proc").map_err(|error| format!("/proc: {error}"))?;
         let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-        let named: Vec<Process> = pids.filter_map(|pid| self.read_if_named(pid)).collect();
+        let named: Vec<LocalProcess> = pids.filter_map(|pid| self.read_if_named(pid)).collect();
         if named.is_empty() {
             return Err(
                 "there is no such process yet, or the pod lacks shareProcessNamespace".into()
             );
         }
 
-        let is_worker =
-            |child: &&Process| named.iter().any(|it| it.pid.as_raw_nonzero().get() == child.parent);
+        let is_worker = |child: &&LocalProcess| {
+            named.iter().any(|it| it.pid.as_raw_nonzero().get() == child.parent)
+        };
         let has_waited = self.has_waited;
-        let has_old_files = |it: &Process| it.age >= age_of_files || (has_waited && it.is_forked);
+        let has_old_files =
+            |it: &LocalProcess| it.age >= age_of_files || (has_waited && it.is_forked);
         let mut servers = named.iter().filter(|it| !is_worker(it) && has_old_files(it));
 
         if servers.clone().next().is_none() {
@@ -124,7 +126,7 @@ impl<'a> ProcessSignal<'a> {
     }
 
     /// `None` also if the process has ended.
-    fn read_if_named(&self, pid: i32) -> Option<Process> {
+    fn read_if_named(&self, pid: i32) -> Option<LocalProcess> {
         let pid = Pid::from_raw(pid).filter(|&pid| pid != getpid())?;
         let read = |file| fs::read(format!("/proc/{}/{file}", pid.as_raw_nonzero())).ok();
 
@@ -144,7 +146,7 @@ impl<'a> ProcessSignal<'a> {
         }
 
         let uptime = Duration::try_from(clock_gettime(ClockId::Boottime)).ok()?;
-        Some(Process {
+        Some(LocalProcess {
             pid,
             parent: field(4)? as i32,
             age: uptime.saturating_sub(Duration::from_millis(field(22)? * TICK_MS)),
@@ -155,7 +157,7 @@ impl<'a> ProcessSignal<'a> {
     }
 }
 
-impl Process {
+impl LocalProcess {
     fn is_ready_for(&self, signal: Signal) -> bool {
         let has = |set: u64, signal: Signal| set >> (signal.as_raw() - 1) & 1 == 1;
 
