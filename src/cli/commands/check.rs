@@ -25,7 +25,7 @@ const LOOK_UP_PAUSE: Duration = Duration::from_secs(1);
 const MAX_LAGS: u32 = 2;
 
 pub fn run(line: &CommandLine) -> CommandResult {
-    let mut report = Report { is_json: line.has("json"), ..Report::default() };
+    let mut report = CheckReport { is_json: line.has("json"), ..CheckReport::default() };
     let all_clear = match line.option("service") {
         Some(service) => {
             let pods = ask_every_pod(line, service)?;
@@ -154,12 +154,12 @@ fn follows_every_roll_out(pending: &str) -> bool {
 }
 
 #[derive(Default)]
-struct Report {
+struct CheckReport {
     is_json: bool,
     problem_lines: String,
 }
 
-impl Report {
+impl CheckReport {
     fn add_pod(&mut self, pod: &AskedPod) {
         let label = format!("{} ", pod.address.ip());
         match &pod.response {
