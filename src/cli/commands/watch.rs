@@ -55,20 +55,20 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let poller = LongPoller::new(client, RetryPolicy::AfterFirstAnswer);
     let mut follower = PrefixFollower::new(&poller, prefix, rewrites);
 
-    let mut reporter = Reporter { line, rewrites, reported: HashMap::new() };
+    let mut reporter = ChangePrinter { line, rewrites, reported: HashMap::new() };
     loop {
         follower.advance(Duration::MAX, &mut reporter)?;
     }
 }
 
-struct Reporter<'a> {
+struct ChangePrinter<'a> {
     line: &'a CommandLine,
     rewrites: Rewrites,
     /// The fingerprint of each present key, since the follower may repeat a state.
     reported: HashMap<String, Vec<u8>>,
 }
 
-impl Visitor for Reporter<'_> {
+impl Visitor for ChangePrinter<'_> {
     fn visit(&mut self, state: JsonLine) -> CommandResult {
         let current = fingerprint(&state, self.rewrites);
         if self.reported.get(&state.key) == current.as_ref() {
