@@ -6,7 +6,7 @@
 //! evidence: its version vector in `seen` lines, and its expiry watermarks. From those, [`SeenVersions`] tells
 //! which of the values that the peer lacks were deleted.
 
-use super::params::{ExchangeParams, Role};
+use super::params::{ExchangeParams, Side};
 use super::turn::Turn;
 use crate::core::store::{
     Entry, ExpiryWatermarks, MAX_RECEIPTS, MAX_VECTOR_ITEMS, SeenVersions, Store, VectorItem,
@@ -43,17 +43,17 @@ pub(super) fn say_if_isolated(params: &ExchangeParams, store: &Store, turn: &mut
 
 /// Tells an isolated peer how far we have seen `node`. A responder adds all other processes
 /// unasked, since the peer adopts their revisions from a node that it has called.
-pub(super) fn answer_isolated(role: Role, store: &Store, turn: &mut Turn, node: u32) {
+pub(super) fn answer_isolated(side: Side, store: &Store, turn: &mut Turn, node: u32) {
     let mut seen = store.vector_for_peer();
-    if role == Role::Initiator {
+    if side == Side::Initiator {
         seen.retain(|item| item.node == node);
     }
     write_seen(turn.buffer(), &seen);
 }
 
 /// Adds what [`answer_isolated`] has left out.
-pub(super) fn answer_request_for_whole_vector(role: Role, store: &Store, turn: &mut Turn) {
-    if role == Role::Initiator {
+pub(super) fn answer_request_for_whole_vector(side: Side, store: &Store, turn: &mut Turn) {
+    if side == Side::Initiator {
         write_seen(turn.buffer(), &store.vector_for_peer());
     }
 }

@@ -6,7 +6,7 @@
 //! An exchange knows no pods but its two. So it only keeps the questions and the answers for its
 //! caller, which has the membership list.
 
-use super::params::{ExchangeParams, ResponderTrust, Role};
+use super::params::{ExchangeParams, ResponderTrust, Side};
 use super::turn::Turn;
 use crate::core::wire::{
     Dialect, Extension, MAX_PEER_ADDRESSES, MAX_SILENT_ADDRESSES, Message, Refusal,
@@ -65,13 +65,13 @@ impl OtherPods {
     /// A responder is asked for addresses, or an initiator that has asked is sent some.
     pub(super) fn hear_peers(
         &mut self,
-        role: Role,
+        side: Side,
         params: &ExchangeParams,
         addresses: Vec<IpAddr>,
     ) -> Result<(), Refusal> {
-        self.introductions = match role {
-            Role::Responder if addresses.is_empty() => Introductions::Requested,
-            Role::Initiator if asks_for_addresses(params) => Introductions::Received(addresses),
+        self.introductions = match side {
+            Side::Responder if addresses.is_empty() => Introductions::Requested,
+            Side::Initiator if asks_for_addresses(params) => Introductions::Received(addresses),
             _ => return Err(Refusal::Grammar),
         };
         Ok(())

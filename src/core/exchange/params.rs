@@ -92,7 +92,7 @@ impl ExchangeParams {
 
 /// Which side of the exchange a node is.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Role {
+pub(super) enum Side {
     #[default]
     Initiator,
     Responder,

@@ -34,7 +34,7 @@ mutation "a peer that never had an entry makes an isolated node drop it" src/cor
     --test core_tests isolation::
 mutation "whoever contacts an isolated node can make it purge" src/core/exchange/mod.rs \
     'if self.params.trusts_peer() {
-            debug_assert!(self.role == Role::Initiator' 'if self.params.trusts_peer() || true {
+            debug_assert!(self.side == Side::Initiator' 'if self.params.trusts_peer() || true {
             debug_assert!(true' --test core_tests exchange::isolation
 mutation "an exchange that left something out counts as seen" src/core/exchange/conclusions.rs \
     'if self.gaps.we_will_lack {' 'if false {' --test core_tests exchange::isolation
