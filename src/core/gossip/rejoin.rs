@@ -95,7 +95,7 @@ struct RejoinAttempt {
 
 /// What the peer of an exchange is to a rejoining node.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum PeerKind {
     /// A listed pod that we have called. Only such a peer gives a deletion report.
     Listed,
     /// Another pod that we have called.
@@ -248,11 +248,11 @@ impl Rejoin {
     ) {
         members.record_exchange(called, summary, uptime_ms);
         let has_called_listed = called.is_some_and(|address| members.is_listed(address));
-        let standing = Standing::of(members, called, summary);
+        let peer_kind = PeerKind::of(members, called, summary);
 
         let keeps_in_touch = (summary.is_complete() && summary.is_confirmed_by_peer)
             || summary.keeps_in_touch_despite_room;
-        let is_in_touch = keeps_in_touch && standing != Standing::Bystander;
+        let is_in_touch = keeps_in_touch && peer_kind != PeerKind::Bystander;
         if is_in_touch {
             self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
             self.last_complete.shortest_ttl_ms =
@@ -265,7 +265,7 @@ impl Rejoin {
         let is_present = match &mut self.state {
             State::Rejoining(attempt) => {
                 let is_alone = lone_look_ups.may_purge_alone(members);
-                attempt.record_exchange(members, is_alone, standing, summary) == RejoinStatus::Over
+                attempt.record_exchange(members, is_alone, peer_kind, summary) == RejoinStatus::Over
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded. A draining
@@ -331,7 +331,7 @@ impl Rejoin {
     }
 }
 
-impl Standing {
+impl PeerKind {
     fn of(members: &Members, called: Option<SocketAddr>, summary: &Summary) -> Self {
         let Some(peer) = called.and_then(|address| members.get(address)) else {
             return Self::Bystander;
@@ -401,12 +401,12 @@ impl RejoinAttempt {
         &mut self,
         members: &Members,
         is_alone: bool,
-        standing: Standing,
+        peer_kind: PeerKind,
         summary: &Summary,
     ) -> RejoinStatus {
         let Some(peer) = summary.peer else { return RejoinStatus::Ongoing };
         let began_ms = summary.began_at_uptime_ms;
-        let gives_report = standing == Standing::Listed;
+        let gives_report = peer_kind == PeerKind::Listed;
 
         // The limit on withholding starts to run only once the node can ask for deletion reports, which it
         // cannot while DNS does not answer.
@@ -415,7 +415,7 @@ impl RejoinAttempt {
         // A single replica that has started from its files never gets a deletion report. Its Jobs share one
         // wait, or each of them would have to wait.
         let expects_reports = can_ask_peers && !is_alone;
-        if standing == Standing::Bystander && expects_reports {
+        if peer_kind == PeerKind::Bystander && expects_reports {
             if !summary.is_conclusive() {
                 self.note_waiting_bystander(peer, began_ms);
             }

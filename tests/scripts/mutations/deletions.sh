@@ -34,7 +34,7 @@ absence "a guest takes the only tombstones away" exchange/conclusions.rs \
     'if !is_confirmed && ' 'if self.gaps.peer_will_lack && '
 absence "a guest carries the keys of a pod that was cut off to the group" gossip/rejoin.rs \
     '= summary.is_guest && summary.peer_is_isolated' '= false && summary.peer_is_isolated'
-returning "one bystander uses up the wait of all" gossip/rejoin.rs 'if standing == Standing::Bystander &&' 'if false &&'
+returning "one bystander uses up the wait of all" gossip/rejoin.rs 'if peer_kind == PeerKind::Bystander &&' 'if false &&'
 
 lone_pod() {
     mutation "lone pods: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::lone_pods
