@@ -19,7 +19,7 @@ const COLUMN_TITLES: &str = "<tr><th>Address<th>Pod<th>State<th class=number>Las
 const UNKNOWN: &str = "–";
 
 #[derive(PartialEq, Eq)]
-enum State {
+enum PeerState {
     Unknown,
     Failing,
     Differs,
@@ -27,7 +27,7 @@ enum State {
     Agrees,
 }
 
-impl State {
+impl PeerState {
     /// Under writes, most exchanges begin with a difference. What counts is whether one is left.
     fn of(peer: &Member, uptime_ms: u64) -> Self {
         if peer.is_failing() {
@@ -50,8 +50,8 @@ pub fn write_peers(out: &mut String, members: &Members, names: &PodNames, uptime
         return out.push_str("<p>No other pod is listed in DNS.</p>\n");
     }
 
-    let agreeing = peers.iter().filter(|peer| State::of(peer, uptime_ms) == State::Agrees);
-    let others = peers.iter().filter(|peer| State::of(peer, uptime_ms) != State::Agrees);
+    let agreeing = peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) == PeerState::Agrees);
+    let others = peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) != PeerState::Agrees);
     writeln!(out, "<p>{} of {} agree with this pod.</p>", agreeing.clone().count(), peers.len());
 
     write!(out, "<table>{COLUMN_TITLES}");
@@ -71,12 +71,12 @@ fn write_row(out: &mut String, peer: &Member, names: &PodNames, uptime_ms: u64) 
     write!(out, "<tr><td class=name>{}", peer.address);
     write!(out, "<td class=pod>{}", pod.as_deref().unwrap_or(UNKNOWN));
 
-    match State::of(peer, uptime_ms) {
-        State::Unknown => out.push_str("<td>unknown"),
-        State::Failing => write!(out, "<td class=r>failed ×{}", peer.failures()),
-        State::Differs => out.push_str("<td class=a>differs"),
-        State::CatchingUp => out.push_str("<td>catching up"),
-        State::Agrees => out.push_str("<td class=g>agrees"),
+    match PeerState::of(peer, uptime_ms) {
+        PeerState::Unknown => out.push_str("<td>unknown"),
+        PeerState::Failing => write!(out, "<td class=r>failed ×{}", peer.failures()),
+        PeerState::Differs => out.push_str("<td class=a>differs"),
+        PeerState::CatchingUp => out.push_str("<td>catching up"),
+        PeerState::Agrees => out.push_str("<td class=g>agrees"),
     }
 
     let last_exchange = last_exchange(peer, uptime_ms);
