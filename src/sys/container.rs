@@ -37,7 +37,7 @@ pub struct Container {
     allowance_bytes: AtomicUsize,
 }
 
-struct Usage {
+struct MemoryUsage {
     /// All but the buffers of TCP, and caches that the kernel can drop.
     held_bytes: u64,
     /// The part of that which is not the memory of a process: mostly the queues of Unix sockets.
@@ -172,7 +172,7 @@ impl Container {
         usage.held_bytes > most_bytes && usage.kernel_bytes > kernel_bytes
     }
 
-    fn measure(&self) -> Option<Usage> {
+    fn measure(&self) -> Option<MemoryUsage> {
         let used_bytes = read_number(&self.usage_file)?;
         let mut buffer = vec![0; STAT_BYTES];
         let stat = read_start(&self.stat_file, &mut buffer)?;
@@ -186,7 +186,7 @@ impl Container {
 
         let kernel_bytes =
             used_bytes.saturating_sub(process_bytes + file_bytes + slab_bytes + tcp_bytes);
-        Some(Usage { held_bytes: process_bytes + shared_bytes + kernel_bytes, kernel_bytes })
+        Some(MemoryUsage { held_bytes: process_bytes + shared_bytes + kernel_bytes, kernel_bytes })
     }
 }
 
