@@ -26,7 +26,7 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 const KEYS_ASKED_AT_A_TIME: usize = 100;
 
 /// Whoever keeps a copy of the keys.
-pub trait Visitor {
+pub trait PrefixListener {
     /// Takes the state of a key, which may be the same as before.
     fn visit(&mut self, state: JsonLine) -> CommandResult;
 
@@ -117,7 +117,7 @@ impl<'a> PrefixFollower<'a> {
     pub fn advance(
         &mut self,
         wait: Duration,
-        visitor: &mut dyn Visitor,
+        visitor: &mut dyn PrefixListener,
     ) -> CommandResult<FollowerState> {
         // Only a request that waits gets the changes, instead of a page of all keys.
         let wait = wait.max(Duration::from_millis(1));
@@ -154,7 +154,7 @@ impl<'a> PrefixFollower<'a> {
         Ok(if self.kept.len() < kept_before { FollowerState::Behind } else { standing })
     }
 
-    fn rescan(&mut self, visitor: &mut dyn Visitor) -> CommandResult {
+    fn rescan(&mut self, visitor: &mut dyn PrefixListener) -> CommandResult {
         // The sidecar may get the map during the scan, or restart without it.
         let may_lack_keys_before = self.may_lack_keys()?;
 
@@ -200,7 +200,11 @@ impl<'a> PrefixFollower<'a> {
     }
 
     /// Visits the kept keys as gone, unless one of these defaults takes their place.
-    fn stop_keeping(&mut self, defaults: &[JsonLine], visitor: &mut dyn Visitor) -> CommandResult {
+    fn stop_keeping(
+        &mut self,
+        defaults: &[JsonLine],
+        visitor: &mut dyn PrefixListener,
+    ) -> CommandResult {
         for default in defaults {
             self.kept.remove(&default.key);
         }
@@ -212,7 +216,7 @@ impl<'a> PrefixFollower<'a> {
 
     /// Now and then asks for what no change tells: that a peer has brought the tombstone of a key
     /// which the sidecar never had, or that the sidecar has got the map.
-    fn goes_on_keeping(&mut self, visitor: &mut dyn Visitor) -> CommandResult<bool> {
+    fn goes_on_keeping(&mut self, visitor: &mut dyn PrefixListener) -> CommandResult<bool> {
         if self.asked_at.elapsed() < ASK_AGAIN_AFTER {
             return Ok(self.is_keeping());
         }
@@ -221,7 +225,11 @@ impl<'a> PrefixFollower<'a> {
         Ok(self.is_keeping() && self.may_lack_keys()?)
     }
 
-    fn ask_for_tombstones(&mut self, limit: usize, visitor: &mut dyn Visitor) -> CommandResult {
+    fn ask_for_tombstones(
+        &mut self,
+        limit: usize,
+        visitor: &mut dyn PrefixListener,
+    ) -> CommandResult {
         if self.unasked.is_empty() {
             self.unasked.extend(self.kept.iter().cloned());
         }
@@ -236,7 +244,11 @@ impl<'a> PrefixFollower<'a> {
         Ok(())
     }
 
-    fn release_if_deleted(&mut self, key: String, visitor: &mut dyn Visitor) -> CommandResult {
+    fn release_if_deleted(
+        &mut self,
+        key: String,
+        visitor: &mut dyn PrefixListener,
+    ) -> CommandResult {
         let response = self.poller.get(&map_target([key.as_str()]))?;
 
         // Version 0.5 has only the second header.
@@ -278,7 +290,11 @@ impl<'a> PrefixFollower<'a> {
 
     /// A kept key that still has no written value has either got another default, which changes
     /// nothing, or was written and deleted in quick succession.
-    fn pass_on_change(&mut self, state: JsonLine, visitor: &mut dyn Visitor) -> CommandResult {
+    fn pass_on_change(
+        &mut self,
+        state: JsonLine,
+        visitor: &mut dyn PrefixListener,
+    ) -> CommandResult {
         let is_written = state.value.is_some() && !state.is_default;
         if is_written || !self.would_displace_kept(&state.key) {
             return self.pass_on(state, visitor);
@@ -292,7 +308,7 @@ impl<'a> PrefixFollower<'a> {
         self.kept.contains(key) || parents.any(|parent| self.kept.contains(parent))
     }
 
-    fn pass_on(&mut self, state: JsonLine, visitor: &mut dyn Visitor) -> CommandResult {
+    fn pass_on(&mut self, state: JsonLine, visitor: &mut dyn PrefixListener) -> CommandResult {
         self.kept.remove(&state.key);
         if state.value.is_some() {
             self.present.insert(state.key.clone());

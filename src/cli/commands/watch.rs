@@ -1,7 +1,7 @@
 //! `watch`: reports a key, or all keys with a prefix, now and after each change.
 
 use super::follow::{LongPoller, RetryPolicy, follow_key};
-use super::follow_prefix::{PrefixFollower, Rewrites, Visitor};
+use super::follow_prefix::{PrefixFollower, PrefixListener, Rewrites};
 use super::read::suggest_prefix;
 use super::scan::JsonLine;
 use crate::api::json;
@@ -68,7 +68,7 @@ struct ChangePrinter<'a> {
     reported: HashMap<String, Vec<u8>>,
 }
 
-impl Visitor for ChangePrinter<'_> {
+impl PrefixListener for ChangePrinter<'_> {
     fn visit(&mut self, state: JsonLine) -> CommandResult {
         let current = fingerprint(&state, self.rewrites);
         if self.reported.get(&state.key) == current.as_ref() {

@@ -6,7 +6,7 @@
 
 use super::folder::MirrorFolder;
 use super::tree::{fault, parents};
-use crate::cli::commands::follow_prefix::Visitor;
+use crate::cli::commands::follow_prefix::PrefixListener;
 use crate::cli::commands::scan::JsonLine;
 use crate::cli::error::{CommandError, CommandResult, failed};
 use crate::cli::output::note;
@@ -93,7 +93,7 @@ impl<'a> Files<'a> {
     }
 }
 
-impl Visitor for Files<'_> {
+impl PrefixListener for Files<'_> {
     fn visit(&mut self, state: JsonLine) -> CommandResult {
         self.stage(&state.key, state.value.as_deref())
     }
