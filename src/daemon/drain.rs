@@ -29,7 +29,7 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
     if let Some(snapshots) = snapshots {
         snapshots.save_now(SaveReason::Running);
     }
-    let mut waiter = Waiter { node, signals, has_second_signal: false };
+    let mut waiter = DrainWaiter { node, signals, has_second_signal: false };
     let mut phase = waiter.wait_until(&drain, |phase| phase != DrainPhase::HandingOver);
 
     // The store refuses writes from here on, since one after the last snapshot would be lost.
@@ -60,13 +60,13 @@ fn begin_hand_over(node: &Node) -> Drain {
 }
 
 /// Does the waiting of a drain. A second signal ends the current wait and all later ones.
-struct Waiter<'a> {
+struct DrainWaiter<'a> {
     node: &'a Node,
     signals: &'a Signals,
     has_second_signal: bool,
 }
 
-impl Waiter<'_> {
+impl DrainWaiter<'_> {
     /// Returns the phase that was waited for or, after a second signal, the current phase.
     fn wait_until(&mut self, drain: &Drain, is_awaited: fn(DrainPhase) -> bool) -> DrainPhase {
         let node = self.node;
