@@ -289,7 +289,7 @@ impl<'a> Span<'a> {
 
 /// An iterator over the values of a span, in the order of their keys. It reads one range at a time,
 /// and mixes in the defaults.
-pub struct Walk<'a> {
+pub struct SpanIter<'a> {
     sorted_index: &'a SortedIndex,
     shards: &'a Shards,
     span: Span<'a>,
@@ -304,7 +304,7 @@ pub struct Walk<'a> {
     defaults: &'a [Entry],
 }
 
-impl<'a> Walk<'a> {
+impl<'a> SpanIter<'a> {
     pub(super) fn new(
         sorted_index: &'a SortedIndex,
         shards: &'a Shards,
@@ -361,7 +361,7 @@ impl<'a> Walk<'a> {
     }
 }
 
-impl<'a> Iterator for Walk<'a> {
+impl<'a> Iterator for SpanIter<'a> {
     type Item = &'a Entry;
 
     fn next(&mut self) -> Option<&'a Entry> {
@@ -458,7 +458,7 @@ mod tests {
 
         while !sorted_index.extend(&shards) {}
         let no_defaults = Defaults::default();
-        let walk = Walk::new(&sorted_index, &shards, &no_defaults, Span::new("", None), 1);
+        let walk = SpanIter::new(&sorted_index, &shards, &no_defaults, Span::new("", None), 1);
         assert_eq!(walk.count(), 60 * 50);
     }
 }
