@@ -109,6 +109,9 @@ check $? "the results are valid"
 # The commands of a blue-green change name the Deployment that its overlay renders.
 grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.yaml"
 
+# The README also names the Deployment of k8s-deploy.yaml.
+grep '^  name: ' "$root/k8s-deploy.yaml" >>"$scratch/rendered.yaml"
+
 # The image for development is named by the page's compose.yaml.
 grep -h ' image: gossip-sidecar:' "$root/docs/DEVELOPMENT.md" >>"$scratch/rendered.yaml"
 

@@ -49,7 +49,7 @@ def install_with_kustomize(group):
 
     text = with_line_for_policy(block("README.md", "components:"))
     (group.folder / "kustomization.yaml").write_text(re.sub(r".*#.*PodDisruptionBudget.*\n", "", text))
-    group.shell(block("README.md", "kubectl apply"))
+    group.shell(block("README.md", "kubectl apply -k"))
 
 
 def install_with_helm(group):

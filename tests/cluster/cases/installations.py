@@ -26,7 +26,7 @@ def create_key(group):
 def the_readme(group):
     group.write("kustomization.yaml", readme_kustomization())
     create_key(group)
-    group.shell(block("README.md", "kubectl apply"))
+    group.shell(block("README.md", "kubectl apply -k"))
     group.set_landmark()
     group.check_health("the README's steps")
 
@@ -38,7 +38,7 @@ def the_manual_for_a_running_deployment(group):
 
     group.write("kustomization.yaml", readme_kustomization())
     create_key(group)
-    group.shell(block("README.md", "kubectl apply"))
+    group.shell(block("README.md", "kubectl apply -k"))
     group.shell(block("docs/KUBERNETES.md", "put greeting"))
     group.await_roll_out()
     group.set_landmark()
