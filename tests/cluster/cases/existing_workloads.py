@@ -189,8 +189,11 @@ def a_reinstall_inherits_the_map_only_while_the_last_pods_wait(group):
     group.apply()
     group.check_health("installed again at once")
 
+    list_uids = ("get", "deployments,services", "-o", "jsonpath={.items[*].metadata.uid}")
+    uids = group.kubectl(*list_uids)
     group.shell(block("docs/OPERATIONS.md", "kubectl wait --for=delete"))
     group.await_roll_out()
+    group.check(group.kubectl(*list_uids) == uids, "the manual's steps replace only the pods", uids)
     group.check(group.try_sidecar("get", "landmark").returncode == 1, "after the manual's wait, the map is empty", "it has the old keys")
 
     lines = [line for pod in group.pods() for line in logs.lines(group.namespace, pod["metadata"]["name"])]
