@@ -4,6 +4,8 @@
 #   curl -X PUT -d hello http://localhost:8081/map/greeting                  # in another terminal: the client prints it
 #   docker compose exec sidecar-1 /gossip-sidecar check
 #
+# The first run may print pull errors, because Compose looks for the image in a registry before it builds. They do no harm.
+#
 # HTTP is on 8081, 8082 and 8083, on this machine only. Develop against one of them, or let your own container share a sidecar's
 # network as the containers of a pod do (network_mode: service:sidecar-1); then the map is at http://localhost/map.
 x-sidecar: &sidecar

@@ -147,7 +147,7 @@ networkPolicy:
 allowPeers: false
 
 podDisruptionBudget:
-  # Turn it off for a DaemonSet, or if these pods already have a PodDisruptionBudget.
+  # Turn it off for a single replica or a DaemonSet, or if these pods already have a PodDisruptionBudget.
   enabled: true
 
 helmTest:
