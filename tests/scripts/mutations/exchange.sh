@@ -121,7 +121,7 @@ mutation "recent updates explain any difference" src/core/exchange/comparison.rs
 mutation "an address that a peer has told proves something" src/core/exchange/conclusions.rs \
     'if self.params.trusts_peer() {' 'if self.params.trusts_peer() || true {' \
     --test core_tests exchange::addresses
-news "version 1 is offered it" wire/dialect.rs '_ => self.has_extensions() ||' '_ => true ||'
+news "version 1 is offered it" wire/dialect.rs '|| (self.peer_keeps_watermarks && extension.may_follow_watermarks())' '|| true'
 mutation "only the first slice of a large shard is sent" src/core/exchange/turn.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 returning "a full peer gives a receipt" exchange/conclusions.rs 'final_revision.filter(|_| is_confirmed)' 'final_revision'

@@ -10,7 +10,8 @@ joining "pods that peers name are not told" gossip/members.rs 'if self.has_joine
 joining "names from before the join are dropped" gossip/members.rs 'if self.has_joined() {' 'if !self.join.is_calling() {'
 joining "a call of the peer confirms a write" gossip/member.rs \
     'self.known_revision = self.known_revision.max(summary.revision);' 'self.confirmed_revision = summary.revision;'
-joining "contact prolongs a new pod's time" gossip/members.rs '=> self.unlisted_peers.admit(' '=> self.unlisted_peers.note_new_pod('
+joining "contact prolongs a new pod's time" gossip/members.rs \
+    $'admit(address, now_ms)\n' $'note_new_pod(address, now_ms)\n'
 joining "a new pod inherits the record of its address" gossip/unlisted_peers.rs 'unlisted_peer.address != address' 'true'
 joining "a call to the former pod counts against the new one" gossip/scheduler.rs 'pod.asked.call == 0' 'false'
 joining "a pod behind NAT is called again and again" gossip/members.rs \
