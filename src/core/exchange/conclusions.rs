@@ -89,7 +89,7 @@ impl Conclusions<'_> {
     fn draw_on_either_side(&mut self) {
         self.summary.next_protocol_version = self.dialect.next_version();
 
-        // Pushes are offered in an optional line, which may have to wait for the next exchange.
+        // Push is offered in an optional line, which may have to wait for the next exchange.
         let may_agree_later = self.dialect.is_upgrading() && self.params.push != PushSupport::None;
         if self.summary.push == PushAgreement::Undecided && !may_agree_later {
             self.summary.push = PushAgreement::Declined;
@@ -138,7 +138,7 @@ impl Conclusions<'_> {
     }
 
     fn conclude_whether_caught_up(&mut self, store: &mut Store) {
-        // A node that purges or withholds entries is recovering from an isolation. Only a complete
+        // A node that purges or withholds entries is rejoining after an isolation. Only a complete
         // exchange shows that no deleted keys are left in its store.
         let is_rejoining = self.summary.purged > 0 || self.params.withholds_up_to.is_some();
         let may_hold_deleted_keys = is_rejoining && !self.summary.is_complete();
@@ -193,8 +193,8 @@ impl Conclusions<'_> {
                 self.wall_ms,
             );
 
-            // In an exchange of several round trips, pushes may reach the responder after the hello,
-            // so that this revision is out of date by now.
+            // In an exchange of several round trips, pushes may reach the responder after the
+            // hello, so that this revision is out of date by now.
             let took_one_round_trip = self.peer_turns == 0;
             self.summary.has_seen_current_revision = took_one_round_trip;
         }

@@ -3,8 +3,8 @@
 //!
 //! A node is *isolated* if it has been out of touch for so long that its peers may have purged the
 //! tombstones of keys which it still holds. The node then sends `cut`. The peer answers with its
-//! evidence: its version vector in `seen` lines, and its expiry watermarks. From those, [`SeenVersions`] tells
-//! which of the values that the peer lacks were deleted.
+//! evidence: its version vector in `seen` lines, and its expiry watermarks. From those,
+//! [`SeenVersions`] tells which of the values that the peer lacks were deleted.
 
 use super::params::{ExchangeParams, Side};
 use super::turn::Turn;

@@ -13,8 +13,8 @@ use crate::core::wire::{Dialect, Message, announcement_bytes};
 /// What an exchange is opened for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ExchangeKind {
-    /// A routine comparison of the stores. The peer is expected to have had our recent updates as
-    /// pushes.
+    /// A routine comparison of the stores. The peer is expected to have had our recent updates by
+    /// push.
     AntiEntropy,
     /// To bring the peer our recent updates. The peer passes them on by calling the nodes on levels
     /// 1 to `height` of its own [broadcast tree](crate::core::push); with 0 it calls none.

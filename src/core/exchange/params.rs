@@ -16,7 +16,7 @@ pub struct ExchangeParams {
     pub pod_name: Option<Box<str>>,
     pub uptime_ms: u64,
     /// Whether the node has had no complete exchange for half of the tombstone TTL, or is still
-    /// recovering from such a time.
+    /// rejoining after such a time.
     pub is_isolated: bool,
     /// After a start from a snapshot: the ids of the pod's earlier processes, newest first, each
     /// with its last revision.
@@ -51,7 +51,7 @@ pub struct ExchangeParams {
 }
 
 impl ExchangeParams {
-    /// Anybody can call us, so a peer's claims count only if we called it, at a member's address.
+    /// Anybody can call us, so we believe a peer only if we called it, at a member's address.
     pub(super) fn trusts_peer(&self) -> bool {
         self.trust != ResponderTrust::Untrusted
     }
@@ -111,13 +111,13 @@ pub enum ResponderTrust {
     TrustedAndAskedForAddresses,
 }
 
-/// Whether a connection may carry pushes, that is fresh writes, between its exchanges.
+/// Whether a connection may carry pushed records between its exchanges.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum PushSupport {
-    /// This node neither offers nor accepts pushes, like a release up to 0.2.0.
+    /// This node neither offers nor accepts push, like a release up to 0.2.0.
     #[default]
     None,
-    /// This node offers pushes, and the peer has not agreed yet.
+    /// This node offers push, and the peer has not agreed yet.
     Offered,
     /// Both sides have agreed in an earlier exchange on this connection.
     Agreed,

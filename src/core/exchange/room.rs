@@ -1,8 +1,8 @@
 //! The `full`, `?size` and `?room` lines: how an exchange goes if one side lacks room.
 //!
 //! A full node is sent new keys only as far as they fit. If its peer has a larger limit and has
-//! [outgrown](Size::has_outgrown) it, as in a roll-back, the node is sent no tombstones of keys that
-//! it lacks. They would take the room of values, of which the peer may hold the last copy.
+//! [outgrown](Size::has_outgrown) it, as in a roll-back, the node is sent no tombstones of keys
+//! that it lacks. They would take the room of values, of which the peer may hold the last copy.
 
 use super::summary::Summary;
 use super::turn::{Gaps, Omission, Turn};
@@ -33,8 +33,8 @@ impl Room {
         self.peer_free_bytes.is_some()
     }
 
-    /// Whether the peer has said `full` without `?size`. It may then just be keeping its store empty
-    /// for files that it cannot read yet.
+    /// Whether the peer has said `full` without `?size`. It may then just be keeping its store
+    /// empty for files that it cannot read yet.
     pub fn is_peer_full_without_size(&self) -> bool {
         self.is_peer_full() && self.peer_size.is_none()
     }

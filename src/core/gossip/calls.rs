@@ -2,8 +2,8 @@
 //!
 //! An exchange counts as *slow* once it has taken much longer than the previous exchange with its
 //! peer. A slow exchange goes on, but frees its slot, so that a few dead peers do not delay the
-//! exchanges with the other peers. A call to a peer that has failed or drained takes no such slot in
-//! the first place, and only a few of those calls are open at a time.
+//! exchanges with the other peers. A call to a peer that has failed or drained takes no such slot
+//! in the first place, and only a few of those calls are open at a time.
 
 use super::member::{Member, Priority};
 use std::net::SocketAddr;
@@ -18,13 +18,14 @@ const MAX_SLOW: usize = 4;
 const MAX_TO_UNAVAILABLE: usize = MAX_SLOW / 2;
 
 /// An untried address is called only while fewer exchanges than this are open with peers that may
-/// not answer. So however many dead addresses DNS lists, one unreserved slot is left for the others.
+/// not answer. So however many dead addresses DNS lists, one unreserved slot is left for the
+/// others.
 const MAX_IN_DOUBT: usize = MAX_OPENED - RESERVED_FOR_DELIVERIES - 1;
 
 /// The most exchanges that a node has open at a time.
 pub const MAX_OPENED: usize = MAX_ON_TIME + MAX_SLOW;
 
-/// How many of the slots only deliveries of pushes may use.
+/// How many of the slots only deliveries of fresh writes may use.
 const RESERVED_FOR_DELIVERIES: usize = 2;
 
 /// No exchange counts as slow before this time, since its threads may be waiting for a processor.

@@ -1,12 +1,12 @@
 //! Replica acknowledgements: which members hold our writes. The drain and writes with `replicas`
 //! wait for these.
 //!
-//! A peer *confirms* a revision of our store, and so becomes a *holder* of that revision, in a
-//! complete exchange that we opened while the peer was not draining. A confirmation counts once per
-//! process, and only while the process responds at a member's address.
+//! A peer *confirms* a revision of our store in a complete exchange that we opened while the peer
+//! was not draining. A confirmation counts once per process, and only while the process responds at
+//! a member's address.
 //!
-//! A [deletion](super::deletion) of a key that this node lacks asks for more: a holder must also have
-//! given us all its entries, in a call that began after the request.
+//! A [deletion](super::deletion) of a key that this node lacks asks for more: the peer must also
+//! have given us all its entries, in a call that began after the request.
 
 use super::group;
 use super::member::{Member, SyncPoint};
@@ -20,12 +20,13 @@ const DRAIN_CONFIRMATIONS: usize = 2;
 pub struct ReplicaAcks<'a> {
     members: &'a Members,
     revision: u64,
-    /// A holder has given us all its entries in this call or a later one; 0 demands nothing.
+    /// A member counts only if it has given us all its entries in this call or a later one; 0
+    /// demands nothing.
     first_call: u64,
 }
 
-/// What a write waits for: that the `wanted` peers hold the question's revision, and have given us
-/// all their entries since the question's call.
+/// What a write waits for: that the `wanted` peers hold the sync point's revision, and have given
+/// us all their entries since the sync point's call.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Replication {
     pub wanted: ReplicaCount,
@@ -95,7 +96,7 @@ impl<'a> ReplicaAcks<'a> {
         is_list_known && (reaches_peer || group::may_confirm_alone(members, now_ms))
     }
 
-    /// How many other nodes count as holders, if `wanted` are needed.
+    /// How many other nodes count as holding the revision, if `wanted` are needed.
     ///
     /// An unlisted node may belong to another group with the same `CLUSTER` name. So it counts only
     /// in the place of a listed node that is missing or cannot take the writes.
@@ -128,7 +129,7 @@ impl<'a> ReplicaAcks<'a> {
     }
 
     /// Whether enough nodes hold the revision for us to exit: two, or else all that stay and have
-    /// room. At least one holder is needed, even if all members are draining too.
+    /// room. At least one such node is needed, even if all members are draining too.
     pub fn have_taken_over(&self) -> bool {
         let needs_no_more = |member: &Member| {
             let has_vanished = !member.is_listed && member.is_suspect();

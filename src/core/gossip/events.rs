@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 
 #[derive(Debug)]
 pub enum Event {
-    /// The map has changed, by a write or by pushes. Further changes need no event until
+    /// The map has changed, by a write or by a pushed record. Further changes need no event until
     /// [`Effects::needs_push_event`](super::Effects::needs_push_event) says so.
     Push,
     /// Only wakes the scheduler, since one of its inputs has changed: the members, who waits for
     /// them, or the outbox.
     Changed,
-    /// An exchange has brought records that pushes should have brought earlier.
+    /// An exchange has brought records that should have arrived earlier by push.
     MissedPush,
     /// A peer has asked us to repair our levels of the tree up to this height.
     Repair(u8),

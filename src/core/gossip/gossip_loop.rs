@@ -1,4 +1,5 @@
-//! The event loop that drives gossip: it sends pushes, handles events, and says which peers to call.
+//! The event loop that drives gossip: it pushes writes, handles events, and says which peers to
+//! call.
 //!
 //! A thread that has written to the map or has an event runs the loop itself, so that no second
 //! thread has to be woken. The gossip thread runs the loop when a timer is due, or when another
@@ -133,8 +134,8 @@ impl GossipLoop {
         self.effects_after_sending(host)
     }
 
-    /// Forwards the pushes that has just been read, without batching: the writer has batched it
-    /// already if that was needed.
+    /// Forwards the pushed records that have just been read, without batching: the writer has
+    /// batched them already if that was needed.
     pub fn pass_on(&mut self, host: &mut impl GossipHost) -> Effects {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| self.outbox.poll_peers_to_push_to(store, now_ms));
@@ -143,8 +144,9 @@ impl GossipLoop {
         self.effects_after_sending(host)
     }
 
-    /// Sends a peer its pushes before an exchange takes over its link, so that the exchange finds the
-    /// maps equal. Returns the revision up to which the link has carried our writes; 0 if unknown.
+    /// Sends a peer its pending pushes before an exchange takes over its link, so that the exchange
+    /// finds the maps equal. Returns the revision up to which the link has carried our writes; 0 if
+    /// unknown.
     pub fn lend_link(&mut self, host: &mut impl GossipHost, peer: SocketAddr) -> u64 {
         let may_send = host.has_link(peer) && !self.last_complete.is_isolated(host.now());
         self.batch.revision = 0;
@@ -308,7 +310,8 @@ impl GossipLoop {
         effects.has_degraded_changed = state.lifecycle.degraded_cause().is_some() != was_degraded;
 
         // A degraded node does not rest, since only its own calls bring the evidence that it has
-        // the map. A node without room for the map calls only for the deletion reports that it still needs.
+        // the map. A node without room for the map calls only for the deletion reports that it
+        // still needs.
         let lacks_room = state.members.with_excess().next().is_some();
         let needs_calls = if lacks_room {
             state.rejoin.is_rejoining()
@@ -369,7 +372,7 @@ impl GossipLoop {
         self.gossip_wakes_at_ms
     }
 
-    /// Returns whether the gossip thread would sleep too long for these orders, and must be woken.
+    /// Returns whether the gossip thread would sleep too long for these effects, and must be woken.
     /// That costs as much as sending the pushes.
     pub fn shorten_sleep(&mut self, effects: &Effects) -> bool {
         let is_earlier = effects.next_run_ms < self.gossip_wakes_at_ms;

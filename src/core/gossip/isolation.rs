@@ -3,8 +3,8 @@
 //! A node is *isolated* if it was cut off for so long that its peers may have purged tombstones
 //! which the node has never seen.
 //!
-//! A process may also have been *frozen*: stopped or frozen for a while, and then resumed. Records
-//! that waited in its sockets meanwhile look like fresh writes, although their keys may have been
+//! A process may also have been *frozen*: suspended for a while, and then resumed. Records that
+//! waited in its sockets meanwhile look like fresh writes, although their keys may have been
 //! deleted and purged since.
 
 use crate::core::exchange::Fresh;

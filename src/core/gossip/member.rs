@@ -34,7 +34,7 @@ const MIN_PAUSE_MS: u64 = 1_000;
 /// The longest pause: by then the address may belong to a new pod.
 pub(super) const MAX_PAUSE_MS: u64 = 5_000;
 
-/// Once the pause has grown to this, with the third failure, pushes no longer waits for the peer.
+/// Once the pause has grown to this, with the third failure, pushes no longer wait for the peer.
 const GIVE_UP_AT_PAUSE_MS: u64 = 4 * MIN_PAUSE_MS;
 
 /// An address belongs to one process if this many connections in a row reach the same process.
@@ -89,7 +89,7 @@ pub struct Member {
     /// How many incomplete exchanges in a row have moved no record.
     pub(super) futile_calls: u8,
 
-    // Its part in spreading pushes.
+    // Its part in the broadcast tree.
     /// Whether the peer agreed, in our last successful call, to take pushes on that connection.
     pub(super) push: PushAgreement,
     /// Whether the next call to end is the second on its connection, which makes that a link.
@@ -133,12 +133,12 @@ pub struct Failure {
 pub(super) enum Priority {
     /// Nobody waits for it, so such calls are rate-limited.
     Spare,
-    /// As soon as there is room beside the pushes.
+    /// As soon as there is room beside the calls that deliver fresh writes.
     Soon,
     /// Our join waits for a pod that is known to be there. That pod goes before the untried
     /// addresses, since it can tell which of those have left.
     Join,
-    /// The member lacks pushes that no link can carry.
+    /// The member lacks writes that no link can carry.
     Push,
 }
 
@@ -188,8 +188,8 @@ impl Member {
         }
     }
 
-    /// Records the first call of the new pod with this process id. Unless our own calls have reached
-    /// that pod already, all that they have shown is about a former pod at the address.
+    /// Records the first call of the new pod with this process id. Unless our own calls have
+    /// reached that pod already, all that they have shown is about a former pod at the address.
     pub(super) fn record_new_pod(&mut self, node: u32, now_ms: u64) {
         self.joined_ms = Some(now_ms);
         if self.node() == Some(node) {
@@ -407,7 +407,7 @@ pub struct Process {
     pub(super) release: Release,
     /// Whether it has started after our process. It tells its uptime only once on a connection.
     pub(super) is_younger: Option<bool>,
-    /// When the process last responded, and what it claimed then.
+    /// When the process last responded, and its map status then.
     pub(super) responded_ms: u64,
     pub(super) map_status: MapStatus,
     /// Whether it said then that it is full.

@@ -1,5 +1,5 @@
-//! Membership gossip that supplements DNS: nodes tell each other of pods that DNS does not list,
-//! and of pods that have left.
+//! Peer exchange, which supplements DNS: nodes tell each other of pods that DNS does not list, and
+//! of pods that have left.
 //!
 //! The protocol identifies a pod by its IP address alone. So a node mentions only pods that listen
 //! on the same port as the responder.
@@ -10,7 +10,7 @@ use crate::core::exchange::{Exchange, ExchangeParams, ResponderTrust};
 use crate::core::wire::{Extension, MAX_SILENT_ADDRESSES, MapStatus};
 use std::net::SocketAddr;
 
-/// Completes the parameters of a node that is about to call `peer`.
+/// Completes the exchange parameters of a node that is about to call `peer`.
 pub(super) fn complete_params(
     params: ExchangeParams,
     members: &Members,

@@ -2,9 +2,9 @@
 //!
 //! A node was away if it was cut off or frozen for long, or if it has started from a snapshot. Its
 //! peers may have garbage-collected tombstones meanwhile. So the node presents itself as *isolated*
-//! (see `exchange/isolation.rs`), and each peer that it calls gives a *deletion report*: which of the
-//! node's old entries were deleted. Until the deletion reports are in, the node *withholds* its old entries
-//! from its peers. This whole procedure is called a *return*.
+//! (see `exchange/isolation.rs`), and each peer that it calls gives a *deletion report*: which of
+//! the node's old entries were deleted. Until the reports are in, the node *withholds* its old
+//! entries from its peers.
 //!
 //! A node that starts from a snapshot continues the revisions and checkpoints of the process that
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
@@ -27,15 +27,15 @@ pub const MAX_FORMER_IDS: usize = 16;
 /// before it becomes ready by timeout.
 const MAX_WITHHOLDING_MS: u64 = 5_000;
 
-/// The longest that a rejoining node presents itself as isolated while a deletion report is missing. There
-/// is a limit because the exchanges of an isolated node are more expensive.
+/// The longest that a rejoining node presents itself as isolated while a deletion report is
+/// missing. There is a limit because the exchanges of an isolated node are more expensive.
 const MAX_REJOIN_MS: u64 = 600_000;
 
 /// The most bystanders that a rejoining node remembers. One that is forgotten waits anew.
 const MAX_BYSTANDERS: usize = 64;
 
-/// What a node knows of its own past. It is the only source of the [`ExchangeParams`] with which the node
-/// begins an exchange, so the node cannot forget to say that it was away.
+/// What a node knows of its own past. It is the only source of the [`ExchangeParams`] with which
+/// the node begins an exchange, so the node cannot forget to say that it was away.
 #[derive(Clone)]
 pub struct Rejoin {
     settings: NodeSettings,
@@ -59,8 +59,8 @@ pub struct NodeSettings {
 
 #[derive(Clone)]
 enum State {
-    /// The node has no deletion reports to ask for. It has had no exchange and no snapshot, so nobody can
-    /// have deleted its keys; or it is alone; or it has given up on a rejoin.
+    /// The node has no deletion reports to ask for. It has had no exchange and no snapshot, so
+    /// nobody can have deleted its keys; or it is alone; or it has given up on rejoining.
     New,
     /// The node is in touch with its peers.
     Present {
@@ -72,10 +72,10 @@ enum State {
 
 /// A rejoin in progress.
 ///
-/// One deletion report is not enough. The first peer to answer may be an empty newcomer, or have an equally
-/// stale snapshot, and would spread deleted keys. Even a peer that remembers us may have had fewer
-/// of our changes than another. So the node waits for the deletion reports of all listed peers, unless one
-/// peer that is neither starting nor isolated has every entry that the node still holds.
+/// One deletion report is not enough. The first peer to answer may be an empty newcomer, or have an
+/// equally stale snapshot, and would spread deleted keys. Even a peer that remembers us may have
+/// had fewer of our changes than another. So the node waits for the reports of all listed peers,
+/// unless one peer that is neither starting nor isolated has every entry that the node still holds.
 #[derive(Clone, Default)]
 struct RejoinAttempt {
     /// The newest version from before the absence; `None` once the deletion reports are in.
@@ -141,7 +141,7 @@ impl Rejoin {
     }
 
     /// Replaces the node's empty `store` with one that was `restored` from disk, and begins the
-    /// return. `former_ids` are the processes that wrote the files.
+    /// rejoin. `former_ids` are the processes that wrote the files.
     pub fn resume_from_disk(
         &mut self,
         store: &mut Store,
@@ -269,7 +269,8 @@ impl Rejoin {
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded. A draining
-            // peer does not end that, so the node would at once withhold the keys that it has fetched.
+            // peer does not end that, so the node would at once withhold the keys that it has
+            // fetched.
             State::New if summary.peer_is_draining => false,
             State::New => is_in_touch || (has_called_listed && summary.is_conclusive()),
         };
@@ -408,12 +409,12 @@ impl RejoinAttempt {
         let began_ms = summary.began_at_uptime_ms;
         let gives_report = peer_kind == PeerKind::Listed;
 
-        // The limit on withholding starts to run only once the node can ask for deletion reports, which it
-        // cannot while DNS does not answer.
+        // The limit on withholding starts to run only once the node can ask for deletion reports,
+        // which it cannot while DNS does not answer.
         let can_ask_peers = gives_report || group::why_incomplete(members).is_none();
 
-        // A single replica that has started from its files never gets a deletion report. Its Jobs share one
-        // wait, or each of them would have to wait.
+        // A single replica that has started from its files never gets a deletion report. Its Jobs
+        // share one wait, or each of them would have to wait.
         let expects_reports = can_ask_peers && !is_alone;
         if peer_kind == PeerKind::Bystander && expects_reports {
             if !summary.is_conclusive() {
@@ -425,13 +426,14 @@ impl RejoinAttempt {
         self.first_exchange_ms.get_or_insert(began_ms);
         self.last_exchange_ms = began_ms;
 
-        // No pod waits for a guest's old values, so a guest takes the time for all deletion reports.
+        // No pod waits for a guest's old values, so a guest takes the time for all deletion
+        // reports.
         if !summary.is_conclusive() && can_ask_peers && !summary.is_guest {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
 
-        // An exchange that was cut short but made progress is no deletion report yet, since the next
-        // exchange will reach further entries.
+        // An exchange that was cut short but made progress is no deletion report yet, since the
+        // next exchange will reach further entries.
         let is_cut_short =
             summary.completeness == Completeness::CutShort && !summary.lacks_only_room;
         let has_more_to_compare = is_cut_short && summary.purged + summary.taken > 0;
@@ -460,7 +462,8 @@ impl RejoinAttempt {
         }
     }
 
-    /// Keeps only the latest deletion report of each process, and none of processes that DNS no longer lists.
+    /// Keeps only the latest deletion report of each process, and none of processes that DNS no
+    /// longer lists.
     fn add_report(&mut self, members: &Members, report: DeletionReport) {
         let is_listed = |node| members.listed().any(|member| member.node() == Some(node));
         self.reports.retain(|earlier| earlier.node != report.node && is_listed(earlier.node));

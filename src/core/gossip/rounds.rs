@@ -5,7 +5,7 @@
 //! N nodes in O(log N) rounds (Karp et al., "Randomized Rumor Spreading", 2000).
 //!
 //! While all peers agree, a node *rests*: its interval backs off, doubling with each round up to a
-//! limit. Any pushes, failure or change of peers ends the rest.
+//! limit. Any write, failure or change of peers ends the rest.
 //!
 //! While a node rests, most of its rounds call the peer with the next higher address, its
 //! successor, instead of following the cycle. The successors form a *ring*, so one interval still
@@ -28,7 +28,7 @@ const MAX_TRIES: u32 = 3;
 /// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
-/// Rounds without pushes before a node may rest. They catch any pushes that it has missed.
+/// Rounds without a write before a node may rest. They catch any pushes that it has missed.
 const QUIET_ROUNDS: u32 = 5;
 
 /// The longest interval at rest: well below the 60 s for which an idle connection is kept.
@@ -46,7 +46,7 @@ pub(super) struct Rounds {
     interval_ms: u64,
     /// Our tombstone TTL, if the node may rest.
     tombstone_ttl_ms: Option<u64>,
-    /// Rounds since the last pushes, failure or change of peers.
+    /// Rounds since the last write, failure or change of peers.
     quiet_rounds: u32,
     /// When the next round begins.
     due_ms: u64,
@@ -174,7 +174,7 @@ impl Rounds {
             return self.jittered_interval_ms();
         }
 
-        // A node that nobody calls gets pushes only through its own rounds.
+        // A node that nobody calls learns of writes only through its own rounds.
         let longest_gap_ms = 3 * max_interval_ms / 2;
         let is_called = members.called_ms.is_some_and(|ms| now_ms < ms + longest_gap_ms);
         let gets_pushes = is_called && group::why_incomplete(members).is_none();

@@ -1,7 +1,7 @@
 //! The tombstone TTLs of the other pods, and which TTL therefore applies to this node.
 //!
-//! A pod that is away for less than half of its own TTL relies on its peers' tombstones. So all pods
-//! go by the longest TTL in the group, which also keeps their digests equal. A pod's TTL stops
+//! A pod that is away for less than half of its own TTL relies on its peers' tombstones. So all
+//! pods go by the longest TTL in the group, which also keeps their digests equal. A pod's TTL stops
 //! counting once the pod has drained. If the pod merely vanishes, its TTL counts for another hour.
 
 use super::departures::Departures;
@@ -73,7 +73,8 @@ impl TombstoneTtls {
         now_ms: u64,
     ) -> Option<TtlSource> {
         // A listed pod that has never answered may be as old as the pods that have drained. Their
-        // TTL stands in for its own, or a roll-out during its absence would bring deleted keys back.
+        // TTL stands in for its own, or a roll-out during its absence would bring deleted keys
+        // back.
         let is_unknown =
             |pod: &&Member| pod.is_listed && pod.process.is_none() && !pod.is_draining();
         let unknown_pod = members.iter().find(is_unknown).map(|pod| pod.address);
@@ -96,7 +97,7 @@ impl TombstoneTtls {
             TtlSource { ttl_ms: stated.ttl_ms, pod: address.ip(), contact }
         });
 
-        // A pod that has started after the holder fell silent hears of the holder from its peers.
+        // A pod that has started after the TTL source fell silent hears of it from its peers.
         let reported = members.iter().filter_map(|member| member.staying_process()?.ttl_source);
 
         // Of equal TTLs the last one wins, so that what this node knows itself is passed on.

@@ -1,11 +1,10 @@
-//! *Pushes* is eager push: a write is sent to all nodes at once, ahead of the periodic anti-entropy
-//! exchanges.
+//! Eager push: a write is sent to all nodes at once, ahead of the periodic anti-entropy exchanges.
 //!
 //! A record travels one way on a *link*: a connection that is kept open after an exchange in which
 //! both sides agreed to use it for pushes. The links form a broadcast [tree] over the addresses, so
 //! each node gets a record once. Whatever a link cannot carry goes by an exchange instead.
 //!
-//! Pushes are best effort, and only adds speed. It never shows that two maps are equal, and the
+//! Push is best effort, and only adds speed. It never shows that two maps are equal, and the
 //! periodic exchanges repair whatever it misses.
 
 mod tree;

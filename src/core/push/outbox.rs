@@ -32,14 +32,14 @@ const MAX_UNACKNOWLEDGED_BYTES: usize = SMALL_SEGMENT_BYTES - SEGMENT_OVERHEAD_B
 /// batches, nothing else would reveal a broken link.
 const CHECK_AFTER_MS: u64 = 3_000;
 
-/// The exchanges that it takes to open a link: one to agree on protocol 2, one to agree on pushes.
+/// The exchanges that it takes to open a link: one to agree on protocol 2, one to agree on push.
 const EXCHANGES_FOR_LINK: u8 = 2;
 
-/// A forwarder that has accepted neither pushes nor a repair in this many exchanges never will. That
-/// happens behind a load balancer.
+/// A forwarder that has accepted neither pushes nor a repair in this many exchanges never will.
+/// That happens behind a load balancer.
 const MAX_FUTILE_EXCHANGES: u8 = 2 * EXCHANGES_FOR_LINK;
 
-/// How far each peer has been sent the pushes.
+/// How far our updates have been pushed to each peer.
 pub struct Outbox {
     /// One for each branch of the tree, the highest level first.
     cursors: Vec<Cursor>,
@@ -53,9 +53,9 @@ pub struct Outbox {
 pub struct Batch {
     pub bytes: Vec<u8>,
     pub records: u64,
-    /// Whether further pushes are waiting for the peer.
+    /// Whether further updates are waiting for the peer.
     pub has_more: bool,
-    /// The store's revision, if this batch leaves no pushes behind for the peer; else 0.
+    /// The store's revision, if this batch leaves no updates behind for the peer; else 0.
     pub revision: u64,
 }
 
@@ -83,7 +83,8 @@ struct Cursor {
     last_batch: Option<Unconfirmed>,
     /// The latest unanswered `ack`, and since when we have been waiting for any answer.
     last_ack: Option<Unconfirmed>,
-    /// Whether the peer lacks pushes that no link can carry, and the scheduler has yet to learn that.
+    /// Whether the peer lacks updates that no link can carry, and the scheduler has yet to learn
+    /// that.
     needs_exchange: bool,
     /// Whether the next exchange is a repair.
     needs_repair: bool,
@@ -184,8 +185,8 @@ impl Outbox {
 
 // Exchanges, which open links and stand in for them.
 impl Outbox {
-    /// Notes that there is pushes for the peer, and no link to it. That asks for an exchange to open
-    /// one, or for a repair if earlier exchanges have opened none.
+    /// Notes that there are updates for the peer, and no link to it. That asks for an exchange to
+    /// open one, or for a repair if earlier exchanges have opened none.
     pub fn note_missing_link(&mut self, peer: SocketAddr) {
         let Some(cursor) = self.cursor(peer) else { return };
         if cursor.exchange.is_some() {
@@ -210,7 +211,7 @@ impl Outbox {
         self.cursors.iter().any(|cursor| cursor.needs_exchange)
     }
 
-    /// The peers that have been found, since the last call, to lack pushes that no link can carry.
+    /// The peers that have been found, since the last call, to lack updates that no link can carry.
     pub fn take_unserved(&mut self) -> impl Iterator<Item = SocketAddr> + '_ {
         let take = |cursor: &mut Cursor| {
             std::mem::take(&mut cursor.needs_exchange).then_some(cursor.branch.peer)
@@ -307,7 +308,8 @@ impl Outbox {
         self.cursors = cursors;
     }
 
-    /// A new branch takes over all the pushes that the old branches on its level have yet to deliver.
+    /// A new branch takes over all the updates that the old branches on its level have yet to
+    /// deliver.
     fn new_cursor(&self, branch: Branch) -> Cursor {
         let on_level = || self.cursors.iter().filter(|old| old.branch.level == branch.level);
         let delivered = on_level().map(|old| old.delivered).min().unwrap_or(self.end);

@@ -10,7 +10,7 @@ use crate::core::exchange::{ExchangeParams, Fresh, Summary};
 use crate::core::store::{Entry, Merged, Store};
 use crate::core::wire::{Extension, Message, Refusal};
 
-/// Merges the pushes that arrives on one connection.
+/// Merges the pushed records that arrive on one connection.
 pub struct PushReader {
     /// The id of the node at the other end.
     sender: u32,
@@ -69,7 +69,7 @@ impl PushReader {
         wall_ms: u64,
         summary: &mut Summary,
     ) -> bool {
-        // Pushes does not say whether its sender is draining; only an exchange does.
+        // A push does not say whether its sender is draining; only an exchange does.
         let is_sender_draining = false;
         if params.postpones(store, &record, is_sender_draining) {
             summary.postponed += 1;

@@ -1,10 +1,10 @@
-//! The broadcast tree along which pushes spreads: which peers a node pushes a write to, and which of
+//! The broadcast tree along which writes spread: which peers a node pushes a write to, and which of
 //! those peers forward it.
 //!
 //! Addresses are the leaves of a binary trie. A node sorts its peers into *levels*, like Kademlia's
 //! buckets: a peer's level is the position of the highest bit in which the two addresses differ.
-//! The node sends pushes to one *forwarder* on each level, which does the same for the levels below
-//! (as in El-Ansary et al., "Efficient Broadcast in Structured P2P Networks", 2003). A peer that
+//! The node pushes to one *forwarder* on each level, which does the same for the levels below (as
+//! in El-Ansary et al., "Efficient Broadcast in Structured P2P Networks", 2003). A peer that
 //! forwards nothing is a *leaf*. The pods of a site or a machine share a subnet, and so form a
 //! subtree, which a write enters only once.
 //!
@@ -12,13 +12,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-/// Up to this many peers, a writer sends its pushes to each of them directly.
+/// Up to this many peers, a writer pushes to each of them directly.
 pub const MAX_DIRECT_PEERS: usize = 16;
 
 /// The bits of a port, which count below those of the IP address.
 const PORT_BITS: u8 = 16;
 
-/// A peer to which this node sends pushes directly.
+/// A peer to which this node pushes directly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Branch {
     pub peer: SocketAddr,
@@ -27,7 +27,7 @@ pub struct Branch {
     pub height: u8,
 }
 
-/// The peers to which the node at `own` sends pushes, the highest level first.
+/// The peers to which the node at `own` pushes, the highest level first.
 ///
 /// A level's forwarder is the nearest peer that `may_forward`, which spreads the work evenly. If
 /// there is none, all peers of that level are leaves.
