@@ -104,10 +104,10 @@ impl Evidence {
         }
 
         let proof = &store.proof;
-        let had = SeenVersions::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
+        let seen = SeenVersions::new(&self.about_us, &proof.checkpoints, &proof.receipts, |node| {
             last_revision_of(params, store, node)
         });
-        had.proves_deletion(entry, &proof.watermarks, self.peer_watermarks.as_ref())
+        seen.proves_deletion(entry, &proof.watermarks, self.peer_watermarks.as_ref())
     }
 }
 

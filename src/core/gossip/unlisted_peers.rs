@@ -206,22 +206,22 @@ impl UnlistedPeers {
 
     /// Whether a process has called us that none of our own calls has reached.
     pub fn has_unreached_caller(&self) -> bool {
-        self.processes.iter().any(|contact| !contact.has_responded)
+        self.processes.iter().any(|process| !process.has_responded)
     }
 
-    /// Returns the contact before this one.
-    fn note_process(&mut self, mut contact: KnownProcess) -> Option<KnownProcess> {
-        let index = self.processes.iter().rposition(|earlier| earlier.node == contact.node);
+    /// Returns what was known of the process before.
+    fn note_process(&mut self, mut process: KnownProcess) -> Option<KnownProcess> {
+        let index = self.processes.iter().rposition(|earlier| earlier.node == process.node);
         let earlier = index.and_then(|index| self.processes.remove(index));
         if let Some(earlier) = earlier {
-            contact.has_responded |= earlier.has_responded;
-            contact.has_joined |= earlier.has_joined;
+            process.has_responded |= earlier.has_responded;
+            process.has_joined |= earlier.has_joined;
         }
 
         if self.processes.len() == MAX_PROCESSES {
             self.processes.pop_front();
         }
-        self.processes.push_back(contact);
+        self.processes.push_back(process);
         earlier
     }
 }
