@@ -40,8 +40,8 @@ pub(super) struct Progress {
     pub checkpoints: Vec<Checkpoint>,
     /// Only a journal has them, since release 0.2.0 would reject a snapshot with receipts.
     pub receipts: Vec<Receipt>,
-    /// The writer's expiry watermarks; `None` if an older release has appended this save. A snapshot has
-    /// no line for marks, and so holds no marked evidence that would need them.
+    /// The writer's expiry watermarks; `None` if an older release has appended this save. A
+    /// snapshot has no line for them, and so holds no evidence that would need them.
     pub watermarks: Option<ExpiryWatermarks>,
 }
 
@@ -139,11 +139,11 @@ pub(super) fn checkpoint_lines(store: &Store) -> String {
     text
 }
 
-/// The lines with the store's expiry watermarks and with these receipts. They precede the `revision`
-/// line. The receipts that follow the watermarks are the marked ones.
+/// The lines with the store's expiry watermarks and with these receipts. They precede the
+/// `revision` line. The receipts that follow the watermarks are those that came with watermarks.
 ///
 /// Older releases take an unknown line for damage, but heed only the last `revision` line. So each
-/// mark is the time of an earlier `revision` line, with a revision that no process reaches.
+/// watermark is the time of an earlier `revision` line, with a revision that no process reaches.
 pub(super) fn evidence_lines(store: &Store, receipts: &[Receipt]) -> String {
     let watermarks_ms = match store.proof.watermarks.all() {
         [] => &[NO_WATERMARK_MS],

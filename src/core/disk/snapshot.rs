@@ -165,8 +165,8 @@ impl SnapshotWriter {
     }
 }
 
-/// The version vector as a snapshot holds it. The snapshot has no line for expiry watermarks, so the
-/// first save in the journal repeats the items that are marked.
+/// The version vector as a snapshot holds it. The snapshot has no line for expiry watermarks, so
+/// the first save in the journal repeats the items that came with watermarks.
 pub(super) fn vector_in_snapshot(store: &Store) -> Vec<VectorItem> {
     store.vector_including_self().into_iter().map(VectorItem::without_watermarks).collect()
 }

@@ -1,12 +1,11 @@
-//! The *marker*: the markerer file `.unready`, which says that the snapshot beside it may not hold the
-//! whole map.
+//! The marker file `.unready` says that the snapshot beside it may not hold the whole map.
 //!
 //! An empty marker says that the pod which saved the snapshot was never ready. A line `doubted MS`
 //! says that the pod was degraded, and that this state expires at the Unix millisecond MS. Such a
 //! snapshot is restored like any other, but is no evidence that the node has the map.
 //!
-//! The marker is a separate file because released versions must still be able to read the snapshot. A
-//! stale marker only makes a pod wait longer, or stay degraded for longer.
+//! The marker is a separate file because released versions must still be able to read the snapshot.
+//! A stale marker only makes a pod wait longer, or stay degraded for longer.
 
 use super::contents::read_line;
 use super::volume::Volume;
@@ -47,7 +46,7 @@ impl SnapshotStatus {
 /// What this process knows of the marker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum UnreadyMarker {
-    /// There is no mark, and the files are not known to hold the map.
+    /// There is no marker, and the files are not known to hold the map.
     #[default]
     Absent,
     Unready,
@@ -59,7 +58,8 @@ pub enum UnreadyMarker {
 }
 
 impl UnreadyMarker {
-    /// Looks for the marker at the start, and says whether the restored files count as the whole map.
+    /// Looks for the marker at the start, and says whether the restored files count as the whole
+    /// map.
     pub fn find(volume: &mut dyn Volume, has_restored: bool, wall_ms: u64) -> (Self, Loaded) {
         let has_marker = volume.identify(UNREADY_MARKER).is_some();
         if !has_restored {
@@ -76,8 +76,8 @@ impl UnreadyMarker {
         }
     }
 
-    /// Writes the marker if `status` needs one. Call this before a save. If the volume fails, the save
-    /// reports the failure, and the next call tries again.
+    /// Writes the marker if `status` needs one. Call this before a save. If the volume fails, the
+    /// save reports the failure, and the next call tries again.
     pub fn before_save(&mut self, volume: &mut dyn Volume, status: SnapshotStatus) {
         let (marked, text) = match (*self, status) {
             (Self::Absent, SnapshotStatus::Unready) => (Self::Unready, String::new()),

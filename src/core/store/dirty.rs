@@ -1,17 +1,17 @@
 //! Dirty tracking: which entries have changed since they were last written to disk, and how soon
 //! they must be saved.
 //!
-//! Each dirty entry has a dirty bit, called its *mark*, and so has its shard. The marks cost no
-//! memory however many changes pile up, and a key that changes a thousand times is written once.
+//! Each entry has a dirty bit, and so has each shard. The bits cost no memory however many changes
+//! pile up, and a key that changes a thousand times is written once.
 //!
-//! A save walks over the marked entries in short steps, between which the store can be unlocked.
-//! The walk *takes* each entry: it clears the dirty bit before the disk has the entry, so that a
-//! later change sets the bit again, and it sets a second bit, *taken*. If the save fails, the taken
-//! entries are *put back*: marked as dirty again.
+//! A save walks over the dirty entries in short steps, between which the store can be unlocked. The
+//! walk flushes each entry: it clears the dirty bit before the disk has the entry, so that a later
+//! change sets the bit again, and it sets a second bit, *flushing*. If the save fails, the flush is
+//! aborted: the flushing entries become dirty again.
 //!
 //! On a shared volume one pod writes the files, and the other pods are *followers*. A follower
-//! makes the same walk but writes nothing. It reads the saving pod's files, and *ticks off* each
-//! flushing entry that it finds there, by clearing the *taken* bit.
+//! makes the same walk but writes nothing. It reads the saving pod's files, and confirms each
+//! flushing entry that it finds there, by clearing the flushing bit.
 
 use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};
@@ -49,7 +49,7 @@ pub struct DirtySet {
     /// For each shard, whether it may hold dirty entries.
     dirty_shards: [bool; SHARDS],
     uptime_ms: u64,
-    /// When the most urgent change is due on disk, among the changes that no save has taken yet.
+    /// When the most urgent change is due on disk, among the changes that are not flushing yet.
     due_ms: Option<u64>,
     /// When the most urgent of the flushing changes is due on disk. A successful save clears this.
     flushing_due_ms: Option<u64>,
@@ -59,7 +59,7 @@ pub struct DirtySet {
 }
 
 /// A follower's write that need not be saved at once, such as a heartbeat. Its entry is not marked
-/// as dirty, since a follower expects to find every marked entry on disk at once.
+/// as dirty, since a follower expects to find every dirty entry on disk at once.
 struct DeferredWrite {
     item: Item,
     due_ms: u64,
@@ -113,7 +113,7 @@ pub struct DirtyCursor {
     entered: Vec<usize>,
     /// How urgent the changes were when the walk began.
     urgency: Urgency,
-    /// The newest version among the entries that the walk has taken.
+    /// The newest version among the entries that the walk has visited.
     newest: Option<Version>,
 }
 
@@ -137,7 +137,7 @@ impl Default for DirtySet {
 
 /// Tracking the store's changes.
 impl DirtySet {
-    /// Marks an entry that is about to replace `old`, if it has to be saved.
+    /// Sets the dirty bit of an entry that is about to replace `old`, if it has to be saved.
     pub(super) fn note_stored(
         &mut self,
         hash: u64,
@@ -170,8 +170,7 @@ impl DirtySet {
             self.dirty_shards[shard_of(hash)] = true;
         }
 
-        // The new entry inherits the *taken* bit, since the save that has taken the old entry may
-        // still fail.
+        // The new entry inherits the flushing bit, since the flush of the old entry may still fail.
         entry.set_flushing(old.is_some_and(Entry::is_flushing));
 
         self.bytes += dirty_bytes(entry);
@@ -267,7 +266,7 @@ impl DirtySet {
 
 /// When to save.
 impl DirtySet {
-    /// Marks all changes from now on.
+    /// Tracks all changes from now on.
     pub fn track(&mut self, interval: SaveInterval) {
         self.scope = SaveScope::Everything;
         self.interval = interval;
@@ -316,7 +315,7 @@ impl DirtySet {
         self.deferred.first().map(|write| write.due_ms)
     }
 
-    /// Notes that this process has saved all the changes that it has taken.
+    /// Notes that this process has saved all the flushing changes.
     pub(crate) fn note_saved(&mut self) {
         self.flushing_due_ms = None;
 
@@ -325,7 +324,7 @@ impl DirtySet {
         self.deferred.clear();
     }
 
-    /// Restarts a follower's wait for the saving pod. The entries that are marked now count as
+    /// Restarts a follower's wait for the saving pod. The entries that are dirty now count as
     /// urgent changes of this moment. All earlier deadlines are forgotten, and so is the note of a
     /// lost entry.
     pub(crate) fn restart_wait(&mut self) {
@@ -339,7 +338,7 @@ impl DirtySet {
     }
 
     /// Like [`Self::restart_wait`], but takes at most `by_ms` off the time for which the changes
-    /// that no walk has taken have been overdue.
+    /// that are not flushing yet have been overdue.
     pub(crate) fn shorten_wait(&mut self, by_ms: u64) {
         let waited_ms = self.due_ms.map_or(0, |due_ms| self.uptime_ms.saturating_sub(due_ms));
         let still_counted_ms = waited_ms.saturating_sub(by_ms);
@@ -349,13 +348,13 @@ impl DirtySet {
     }
 }
 
-/// The walk that takes the dirty entries.
+/// The walk that flushes the dirty entries.
 impl DirtySet {
-    /// Begins a walk for a save of this urgency, which takes the changes so far.
+    /// Begins a walk for a save of this urgency, which flushes the changes so far.
     pub(super) fn begin_walk(&mut self, urgency: Urgency) -> DirtyCursor {
         self.flushing_due_ms = earlier(self.flushing_due_ms, self.due_ms.take());
 
-        // A save takes only entries that exist. A purge that needs a new snapshot stays urgent.
+        // A save flushes only entries that exist. A purge that needs a new snapshot stays urgent.
         self.urgency = Urgency::Never;
         if self.has_lost_entry {
             self.note_change(Urgency::Soon);
@@ -364,7 +363,7 @@ impl DirtySet {
         DirtyCursor { urgency, ..DirtyCursor::default() }
     }
 
-    /// Takes one step of the walk: visits dirty entries of one shard and marks them as saved,
+    /// Takes one step of the walk: visits dirty entries of one shard and marks them as flushing,
     /// until `visit` returns false. Returns whether another step is needed.
     pub(super) fn take(
         &mut self,
@@ -378,13 +377,13 @@ impl DirtySet {
                 return false;
             };
 
-            // The shard's mark is cleared on entering, so that a change behind the cursor sets it
-            // again.
+            // The shard's dirty bit is cleared on entering, so that a change behind the cursor sets
+            // it again.
             dirty_shards[shard] = false;
             cursor.shard = shard;
             cursor.entered.push(shard);
 
-            // The entries that an earlier walk took are on the disk by now, or were put back.
+            // The entries of an earlier flush are on the disk by now, or dirty again.
             shards.taken(shard).for_each(|entry| entry.set_flushing(false));
         }
 
@@ -405,8 +404,8 @@ impl DirtySet {
         true
     }
 
-    /// Takes one step of undoing the latest walk, whose save has failed: marks the entries that it
-    /// took from one shard as dirty again. Returns whether another step is needed.
+    /// Takes one step of undoing the latest walk, whose save has failed: marks the flushing entries
+    /// of one shard as dirty again. Returns whether another step is needed.
     pub(super) fn abort_flush(&mut self, shards: &mut Shards, cursor: &mut DirtyCursor) -> bool {
         self.urgency = self.urgency.max(cursor.urgency);
         let Some(shard) = cursor.entered.pop() else { return false };
@@ -420,7 +419,7 @@ impl DirtySet {
     }
 
     /// Notes that a follower has found this record in the saving pod's files, so that it can stop
-    /// waiting for the key's entry. The walk `taken` must have ended.
+    /// waiting for the key's entry. The walk of `flushing` must have ended.
     pub(super) fn confirm_flushed(
         &mut self,
         shards: &mut Shards,
@@ -440,15 +439,15 @@ impl DirtySet {
         }
 
         // The files never hold the current version of a key that keeps changing. It is enough that
-        // they hold a version at least as new as every entry that the walk took.
+        // they hold a version at least as new as every entry that the walk visited.
         if is_saved || Some(record.version) >= taken.newest {
             entry.set_flushing(false);
         }
     }
 
-    /// Clears the marks in a shard that the current [`SaveScope`] does not need, after this pod has
-    /// become a follower. Entries in scope that the last save took are marked again, since the pod
-    /// that saves from now on may lack them.
+    /// Clears the dirty bits in a shard that the current [`SaveScope`] does not need, after this
+    /// pod has become a follower. Flushing entries in scope become dirty again, since the pod that
+    /// saves from now on may lack them.
     pub(super) fn narrow_dirty_set(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
         for entry in shards.entries_mut(shard) {
             let is_open = entry.is_dirty() || entry.is_flushing();
@@ -470,8 +469,8 @@ impl DirtySet {
 }
 
 impl DirtyCursor {
-    /// Takes one step in checking whether a follower has found all flushing entries on disk. Each step
-    /// checks one shard, and drops that shard from the walk if none of its entries is still
+    /// Takes one step in checking whether a follower has found all flushing entries on disk. Each
+    /// step checks one shard, and drops that shard from the walk if none of its entries is still
     /// awaited. Returns the answer, or `None` if another step is needed.
     pub(super) fn is_all_flushed(&mut self, shards: &Shards) -> Option<bool> {
         let Some(&shard) = self.entered.last() else { return Some(true) };

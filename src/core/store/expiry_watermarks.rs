@@ -1,11 +1,12 @@
 //! The *expiry watermarks* of a store: the latest expiries that have removed a value.
 //!
 //! A store whose clock is fast removes values before their time, and seconds later no trace of them
-//! is left. The watermarks bound that harm. A value that expires after the watermarks cannot have been lost
+//! is left. The watermarks bound that harm. A value that expires after them cannot have been lost
 //! to any clock, so the [proof of deletion](super::proof) may cover it.
 //!
-//! There is one mark for each *era* of about a year. With a single mark, one heartbeat that expired
-//! on a board which had booted in 2040 would keep the proof from covering any value until then.
+//! There is one watermark for each *era* of about a year. With a single one, one heartbeat that
+//! expired on a board which had booted in 2040 would keep the proof from covering any value until
+//! then.
 
 use super::entry::Entry;
 use super::version::END_OF_TIME_MS;
@@ -24,7 +25,7 @@ pub struct ExpiryWatermarks {
 }
 
 impl ExpiryWatermarks {
-    /// `None` unless each mark lies in a later era than the watermark before.
+    /// `None` unless each watermark lies in a later era than the one before.
     pub fn from_ascending(watermarks_ms: Vec<u64>) -> Option<Self> {
         let eras_ascend = watermarks_ms.is_sorted_by(|&ms, &next_ms| era(ms) < era(next_ms));
         let are_in_range = watermarks_ms.iter().all(|&ms| ms < END_OF_TIME_MS);
@@ -55,15 +56,15 @@ impl ExpiryWatermarks {
         self.index_of_era(expires_ms).is_ok_and(|index| expires_ms <= self.watermarks_ms[index])
     }
 
-    /// Whether the entry may go to a peer only behind these marks. An ephemeral tombstone that a
-    /// fast clock has made looks like that of a deletion, whose purge raises no watermarks.
+    /// Whether the entry may go to a peer only behind these watermarks. An ephemeral tombstone that
+    /// a fast clock has made looks like that of a deletion, whose purge raises no watermarks.
     pub fn must_precede(&self, entry: &Entry) -> bool {
         entry.is_ephemeral()
             && entry.tombstone_start_ms().is_some_and(|ms| self.may_have_removed(ms))
     }
 
-    /// The latest mark that can concern a value which is written at `now_ms`. Marks in later eras
-    /// are beyond the reach of any TTL.
+    /// The latest watermark that can concern a value which is written at `now_ms`. Those in later
+    /// eras are beyond the reach of any TTL.
     pub fn latest_within_reach_ms(&self, now_ms: u64) -> Option<u64> {
         self.watermarks_ms
             .iter()
@@ -71,7 +72,7 @@ impl ExpiryWatermarks {
             .rfind(|&watermark_ms| era(watermark_ms) <= era(now_ms) + 1)
     }
 
-    /// A number that grows whenever a mark rises.
+    /// A number that grows whenever a watermark rises.
     pub fn level(&self) -> u64 {
         self.watermarks_ms.iter().sum()
     }

@@ -2,7 +2,8 @@
 //!
 //! A node that was away for long may hold values whose tombstones its peers have purged. The node
 //! drops such a value only if a peer lacks the value, and provably had it once. This file collects
-//! the evidence, and [`super::seen_versions`] judges it. `docs/internals/DELETIONS.md` has the argument.
+//! the evidence, and [`super::seen_versions`] judges it. `docs/internals/DELETIONS.md` has the
+//! argument.
 
 use super::dirty::Urgency;
 use super::entry::Entry;
@@ -54,8 +55,8 @@ pub struct NodeRevision {
 pub struct VectorItem {
     pub node: u32,
     pub revision: u64,
-    /// Whether the expiry watermarks of that process, and of all who passed the item on, came with it.
-    /// Only then does the item prove anything about values with a TTL.
+    /// Whether the expiry watermarks of that process, and of all who passed the item on, came with
+    /// it. Only then does the item prove anything about values with a TTL.
     pub has_watermarks: bool,
 }
 
@@ -125,8 +126,8 @@ impl Proof {
         self.vector_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
     }
 
-    /// Takes in the expiry watermarks of one save in a file. A save without watermarks is that of an older
-    /// release, whose clock may have removed any value that the evidence so far speaks of.
+    /// Takes in the expiry watermarks of one save in a file. A save without watermarks is that of
+    /// an older release, whose clock may have removed any value that the evidence so far speaks of.
     pub fn restore_watermarks(&mut self, saved: Option<&ExpiryWatermarks>) {
         if let Some(watermarks) = saved {
             self.watermarks.merge(watermarks);
@@ -377,7 +378,8 @@ pub struct Receipt {
     pub revision: u64,
     /// The oldest version that we have stored since. Only older entries are certain to be covered.
     pub oldest_since: Option<Version>,
-    /// Whether the process that was given the receipt kept expiry watermarks, as older releases do not.
+    /// Whether the process that was given the receipt kept expiry watermarks, as older releases do
+    /// not.
     pub has_watermarks: bool,
 }
 
@@ -466,7 +468,7 @@ mod tests {
     }
 
     impl Checkpoints {
-        /// Whether the verdict takes an entry with this version to have existed at `revision`.
+        /// Whether the proof takes an entry with this version to have existed at `revision`.
         fn existed_at(&self, revision: u64, version: Version) -> bool {
             let seen = [at(1, revision)];
             SeenVersions::new(&seen, self, &Receipts::default(), |_| Some(u64::MAX))
@@ -522,7 +524,8 @@ mod tests {
             seen.note_response(node, 5_000 + known_for_ms, LONG_MS);
         }
 
-        // The protection also holds on a node that has met another new pod, and then inherited the list.
+        // The protection also holds on a node that has met another new pod, and then inherited the
+        // list.
         let mut inherited = VersionVector::default();
         inherited.record(at(3, 1));
         inherited.inherit(&Vec::from_iter(seen.all()));

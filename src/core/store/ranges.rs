@@ -1,5 +1,5 @@
-//! The ranges of the [sorted index](super::sorted_index), each with a few dozen consecutive keys, in a
-//! two-level list that resembles a shallow B-tree.
+//! The ranges of the [sorted index](super::sorted_index), each with a few dozen consecutive keys,
+//! in a two-level list that resembles a shallow B-tree.
 //!
 //! The list is divided into *groups*, so that inserting a range moves only a few other ranges. Each
 //! range and each group keeps the digest of its values. The digest of all keys with some prefix is

@@ -1,5 +1,5 @@
-//! The one predicate that turns [evidence](super::proof) into a verdict: a value that a store
-//! provably had, and now lacks, was deleted.
+//! The one predicate that judges the [evidence](super::proof): a value that a store provably had,
+//! and now lacks, was deleted.
 //!
 //! The *holder* is the store that still has the value, and the *reporter* is the store that lacks
 //! it. Either may be a running node or the files that a node has left. So a rejoin, a restore and
@@ -77,8 +77,8 @@ impl SeenVersions {
             return self.includes(entry.version);
         };
 
-        // The holder's watermarks count too. A holder that had expired the value may have been given a
-        // receipt without it, and then have restored the value from its files.
+        // The holder's watermarks count too. A holder that had expired the value may have been
+        // given a receipt without it, and then have restored the value from its files.
         let may_have_expired = reporter_watermarks
             .is_none_or(|watermarks| watermarks.may_have_removed(expires_ms))
             || holder_watermarks.may_have_removed(expires_ms);

@@ -136,7 +136,7 @@ impl Shards {
     }
 }
 
-/// Changing the marks of entries, which no digest or total depends on.
+/// Changing the local flags of entries, which no digest or total depends on.
 impl Shards {
     pub fn get_mut(&mut self, hash: u64, key: &[u8]) -> Option<&mut Entry> {
         let shard = &mut self.shards[shard_of(hash)];
@@ -147,13 +147,12 @@ impl Shards {
         self.shards[shard].entries.iter_mut()
     }
 
-    /// The entries that the last save took from a shard.
+    /// A shard's flushing entries: those that the last save picked up.
     pub fn taken(&mut self, shard: usize) -> impl Iterator<Item = &mut Entry> {
         self.entries_mut(shard).filter(|entry| entry.is_flushing())
     }
 
-    /// A shard's next entry that is marked as dirty. If the table was rebuilt, the walk starts
-    /// over.
+    /// A shard's next dirty entry. If the table was rebuilt, the walk starts over.
     pub fn next_dirty(&mut self, shard: usize, cursor: &mut ShardCursor) -> Option<&mut Entry> {
         let shard = &mut self.shards[shard];
         let first_slot = if shard.was_rebuilt_since(cursor) { 0 } else { cursor.slot };

@@ -1,5 +1,5 @@
-//! The sorted index of the keys, called the *order*. It is a secondary index beside the hash
-//! tables, and serves everything that reads or deletes by key prefix.
+//! The sorted index of the keys. It is a secondary index beside the hash tables, and serves
+//! everything that reads or deletes by key prefix.
 //!
 //! The keys that have a value are divided into *ranges* of a few dozen consecutive keys, like the
 //! leaves of a B-tree. A range holds a [handle](super::shards::Handle) for each of its keys instead
@@ -30,7 +30,7 @@ const ENTRIES_PER_STEP: usize = 256;
 
 /// The *bound* at which a range starts is copied from a key, and stays when that key is deleted. If
 /// all bounds together take more than the quota divided by this number, the index is discarded, and
-/// built anew when it is next needed. The bounds of a new order always take less.
+/// built anew when it is next needed. The bounds of a new index always take less.
 const QUOTA_PER_BOUND_BYTE: u64 = 8;
 
 /// Sorts after every character, since UTF-8 never uses this byte.
@@ -57,7 +57,7 @@ impl Extent {
 }
 
 impl SortedIndex {
-    /// An order whose build has not begun. Until it does, changes cost nothing.
+    /// An index whose build has not begun. Until it does, changes cost nothing.
     pub fn new(max_store_bytes: u64) -> Self {
         Self {
             extent: Extent::NOTHING,
@@ -326,7 +326,7 @@ impl<'a> SpanIter<'a> {
     }
 
     /// Moves on behind all keys that start with `folder`, without reading the ranges in between.
-    /// The walk must have reached the folder: no key that is still to come may sort before it.
+    /// The iterator must have reached the folder: no key that is still to come may sort before it.
     pub fn skip_folder(&mut self, folder: &'a str) {
         let is_inside = |entry: &Entry| entry.key_bytes().starts_with(folder.as_bytes());
         self.skipped = Some(folder);
@@ -352,7 +352,7 @@ impl<'a> SpanIter<'a> {
             self.values.reverse();
 
             // The next range starts at `end`, which sorts after the bare prefix. Unless `end` has
-            // the prefix, it also sorts after all keys with the prefix, and the walk is over.
+            // the prefix, it also sorts after all keys with the prefix, and the iteration is over.
             let (_, end) = sorted_index.ranges.bounds(place);
             let goes_on = end.is_some_and(|end| end.starts_with(span.prefix));
             self.next_range = if goes_on { sorted_index.ranges.next(place) } else { None };

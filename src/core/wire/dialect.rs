@@ -51,12 +51,12 @@ pub struct Dialect {
     began_ms: u64,
     /// Whether this side, as the responder, has announced version 2 ahead of its records.
     has_announced_early: bool,
-    /// Whether the peer has shown that it keeps expiry watermarks. Such a peer reads `?marks` and the
-    /// attributes of records even in version 1, and sends those attributes.
+    /// Whether the peer has shown that it keeps expiry watermarks. Such a peer reads `?marks` and
+    /// the attributes of records even in version 1, and sends those attributes.
     peer_keeps_watermarks: bool,
 
     /// What the lines directly before have said about the next record. An empty `seen` line may
-    /// also precede a `seen` line, and then says that its items are marked.
+    /// also precede a `seen` line, and then says that its items come with watermarks.
     ephemeral_flag: Option<EphemeralFlag>,
     /// Whether the peer has sent a record with `?expired`. A responder answers that with `?legacy`.
     has_heard_expired: bool,
@@ -151,7 +151,7 @@ impl Dialect {
     }
 
     /// Whether [`Dialect::write_record`] would leave out the time of an expiry. Without that time,
-    /// the peer could not raise its marks when it purges the tombstone.
+    /// the peer could not raise its watermarks when it purges the tombstone.
     pub fn would_hide_expiry(&self, entry: &Entry) -> bool {
         let is_expiry = entry.tombstone_start_ms().is_some() && !entry.is_early_tombstone();
         is_expiry && !self.carries_attributes()
@@ -182,15 +182,15 @@ impl Dialect {
     }
 
     /// Appends the initiator's sign that it keeps expiry watermarks. The evidence of a connection's
-    /// first exchange needs the marks too, and a connection may never get a second exchange.
+    /// first exchange needs the watermarks too, and a connection may never get a second exchange.
     pub fn write_sign_of_watermarks(&self, out: &mut Vec<u8>) {
         if !self.has_extensions() {
             Message::Keeps(SIGN_OF_WATERMARKS).write(out);
         }
     }
 
-    /// Accepts [`Heard::SignOfWatermarks`], as the responder. The answer is a `?marks` line, which also
-    /// announces version 2.
+    /// Accepts [`Heard::SignOfWatermarks`], as the responder. The answer is a `?marks` line, which
+    /// also announces version 2.
     pub fn accept_sign_of_watermarks(&mut self) {
         self.peer_keeps_watermarks = self.own_version >= VERSION_WITH_EXTENSIONS;
         self.has_announced_early |= self.peer_keeps_watermarks;

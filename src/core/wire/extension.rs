@@ -16,7 +16,7 @@ pub const MAX_SILENT_ADDRESSES: usize = 16;
 /// A line that begins with `?`, other than the attributes of a record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Extension {
-    /// `?news HEIGHT`: the sender supports pushes. With a HEIGHT above 0 it also asks the receiver to
+    /// `?news HEIGHT`: the sender supports push. With a HEIGHT above 0 it also asks the receiver to
     /// call the peers on the receiver's levels of the broadcast tree, up to that height.
     Push(u8),
     /// `?name NAME`: the name of the sender's pod. NAME has the form of a cluster name.
@@ -47,7 +47,7 @@ pub enum Extension {
     Unknown(Box<str>),
 }
 
-/// What a node says of its copy of the map. With any claim but `Whole` it also says `starting`.
+/// What a node says of its copy of the map. With any status but `Whole` it also says `starting`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum MapStatus {
     /// `starting`: the node knows of no map but what it holds.

@@ -1,5 +1,5 @@
-//! Tells from the raw bytes of a first turn, which the responder may be unable to parse, whether the
-//! caller has the map.
+//! Tells from the raw bytes of a first turn, which the responder may be unable to parse, whether
+//! the caller has the map.
 //!
 //! In every protocol version the turn begins with `hello VERSION CLUSTER`, followed by the line
 //! `starting` if the caller lacks the map. An empty line ends the turn.

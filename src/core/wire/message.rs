@@ -58,7 +58,7 @@ pub enum Message {
     /// `pass HEIGHT`: the receiver is to pass on the records before the next `ack`, to its levels
     /// of the broadcast tree up to HEIGHT.
     Pass(u8),
-    /// `ack NUMBER`: ends a batch of pushes. The receiver sends the same line back.
+    /// `ack NUMBER`: ends a batch of pushed records. The receiver sends the same line back.
     Ack(u64),
     /// `recent VERSION KEYBYTES`, then the key: announces a recent update without its value.
     RecentUpdate { key: Box<str>, version: Version },
@@ -214,7 +214,7 @@ impl Step {
 
     fn can_take(&self, message: &Message) -> bool {
         let has_room = self.messages < MAX_STEP_MESSAGES;
-        // A hello begins a turn too: it may follow pushes, which has no line to end it.
+        // A hello begins a turn too: it may follow pushes, which have no line to end them.
         let begins_turn = self.ends_turn || matches!(message, Message::Hello(_));
         let shard = shard_to_scan(message);
         let scans_other_shard = shard.is_some() && shard != self.shard;

@@ -1,10 +1,10 @@
 //! A *follower* is a pod on a shared volume that leaves the saving to another pod, and checks that
 //! its own writes reach the disk.
 //!
-//! The follower collects (*takes*) its dirty entries as a save does, but does not write them.
-//! Instead it tails the other pods' files, and stops waiting for each entry that it finds there
-//! (*ticks it off*). So the follower trusts neither the lock nor gossip, and works beside a saving
-//! pod of any release.
+//! The follower begins a flush of its dirty entries as a save does, but does not write them.
+//! Instead it tails the other pods' files, and confirms each entry that it finds there as flushed.
+//! So the follower trusts neither the lock nor gossip, and works beside a saving pod of any
+//! release.
 
 use super::host::{SaveReason, SaverHost};
 use crate::core::disk::contents::only_records;
@@ -37,10 +37,10 @@ const EXIT_LOOK_EVERY_MS: u64 = 20;
 pub(super) struct Follower {
     /// How far the files have been read.
     read: Vec<FilePair>,
-    /// The entries that the follower is waiting to find on disk. Later changes are taken only once
+    /// The entries that the follower is waiting to find on disk. Later changes stay dirty until
     /// these have all been found.
     taken: Option<DirtyCursor>,
-    /// Whether the follower has gone back to the start of the files to look for the `taken`
+    /// Whether the follower has gone back to the start of the files to look for the flushing
     /// entries.
     has_started_over: bool,
     exit_began_ms: Option<u64>,
@@ -65,7 +65,7 @@ impl Follower {
     }
 
     /// Stops following: from now on the store marks every change as dirty. Only a new snapshot
-    /// saves the earlier changes that were not marked.
+    /// saves the earlier changes that set no dirty bit.
     pub fn end(self, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, _| store.dirty.set_scope(SaveScope::Everything));
         host.abort_flush(self.taken.unwrap_or_default());

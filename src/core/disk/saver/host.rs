@@ -26,15 +26,14 @@ impl dyn SaverHost + '_ {
         result.expect("the host runs the step")
     }
 
-    /// Takes every dirty entry, and so clears its dirty bit. The store is locked for one shard at
-    /// a time.
+    /// Turns every dirty entry into a flushing one. The store is locked for one shard at a time.
     pub(super) fn take_all(&mut self) -> DirtyCursor {
         let mut taken = self.ask(|store, _| store.begin_saving());
         while self.ask(|store, _| store.flush_dirty(&mut taken, &mut |_| true)) {}
         taken
     }
 
-    /// Marks the entries that a failed save has taken as dirty again, shard by shard.
+    /// Marks the flushing entries of a failed save as dirty again, shard by shard.
     pub(super) fn abort_flush(&mut self, mut taken: DirtyCursor) {
         while self.ask(|store, _| store.abort_flush(&mut taken)) {}
     }

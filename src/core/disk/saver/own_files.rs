@@ -17,7 +17,7 @@ use crate::core::store::{DirtyCursor, Entry, Receipt, SHARDS, VectorItem};
 use crate::core::wire::{write_record, write_seen};
 use std::io::{self, Write};
 
-/// A snapshot and its journal that hold the whole map, except for the entries marked as dirty.
+/// A snapshot and its journal that hold the whole map, except for the dirty entries.
 #[derive(Clone)]
 pub(super) struct OwnFiles {
     pair: FilePair,
@@ -173,7 +173,7 @@ impl OwnFiles {
     }
 }
 
-/// Takes all dirty entries. Full batches are written; the last stays open.
+/// Flushes all dirty entries. Full batches are written; the last stays open.
 fn write_records(
     save: &mut OpenSave,
     host: &mut dyn SaverHost,

@@ -127,7 +127,7 @@ impl<'a> FileWriter<'a> {
     ///
     /// The new snapshot is written under a temporary name, synced, and then renamed. Only after
     /// that are the files removed whose contents it has taken over. If it cannot be written, the
-    /// old files and the marks of the dirty entries are as before.
+    /// old files and the dirty bits are as before.
     fn rewrite(&mut self, place: SavePlace, pace: RewritePace) -> io::Result<()> {
         // The snapshot begins after this, so it will hold all entries that are dirty now.
         let taken = match pace {
@@ -408,8 +408,8 @@ enum NewJournal {
     Postponed,
 }
 
-/// The snapshot's format has no place for receipts and expiry watermarks, so they go into a new journal
-/// before the old journal is given up.
+/// The snapshot's format has no place for receipts and expiry watermarks, so they go into a new
+/// journal before the old journal is given up.
 fn begin_journal_with_receipts(
     new: &mut OwnFiles,
     volume: &mut dyn Volume,

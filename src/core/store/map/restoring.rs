@@ -42,8 +42,8 @@ impl Store {
     }
 
     /// Marks the value for the record's key for [`Store::purge_marked`], or unmarks it, as `decide`
-    /// says for the entry's version. This borrows the entry's *taken* bit, which is unused during a
-    /// restore because no save is running.
+    /// says for the entry's version. This borrows the entry's flushing bit, which is unused during
+    /// a restore because no save is running.
     pub(crate) fn mark_deleted(
         &mut self,
         record: &Entry,
@@ -68,7 +68,7 @@ impl Store {
         }
     }
 
-    /// Takes the marks of [`Store::mark_deleted`] off.
+    /// Undoes [`Store::mark_deleted`].
     pub(crate) fn unmark_deleted(&mut self) {
         for shard in 0..SHARDS {
             self.shards.taken(shard).for_each(|entry| entry.set_flushing(false));
@@ -78,7 +78,7 @@ impl Store {
     /// Ends a restore, and moves the clock past the `newest` restored version. The writer's clock
     /// stands in for our wall clock, which may still show 1970 after a reboot.
     pub(crate) fn finish_restore(&mut self, writer_clock_ms: u64, newest: Option<Version>) {
-        // What came from disk is neither pushes for peers nor a change to save.
+        // What came from disk need not be pushed to peers, or saved again.
         self.recent_updates = RecentUpdates::default();
         self.proof.mark_saved();
 
