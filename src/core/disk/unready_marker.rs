@@ -79,7 +79,7 @@ impl UnreadyMarker {
     /// Writes the marker if `status` needs one. Call this before a save. If the volume fails, the
     /// save reports the failure, and the next call tries again.
     pub fn before_save(&mut self, volume: &mut dyn Volume, status: SnapshotStatus) {
-        let (marked, text) = match (*self, status) {
+        let (next, text) = match (*self, status) {
             (Self::Absent, SnapshotStatus::Unready) => (Self::Unready, String::new()),
             (Self::Absent | Self::Unready, SnapshotStatus::Degraded { until_ms }) => {
                 (Self::Degraded, format!("doubted {until_ms}\n"))
@@ -88,14 +88,14 @@ impl UnreadyMarker {
         };
 
         if append(volume, &text).is_ok() {
-            *self = marked;
+            *self = next;
         }
     }
 
     /// Removes the marker if it is no longer needed. Call this after a save has succeeded, with the
     /// `status` from before that save.
     pub fn after_save(&mut self, volume: &mut dyn Volume, status: SnapshotStatus) {
-        let unmarked = match (*self, status) {
+        let next = match (*self, status) {
             (_, SnapshotStatus::Map) | (Self::Outdated | Self::Needless, _) => Self::Needless,
             (_, SnapshotStatus::Unproven) => Self::Absent,
             (_, SnapshotStatus::Unready | SnapshotStatus::Degraded { .. }) => return,
@@ -104,7 +104,7 @@ impl UnreadyMarker {
         if !matches!(self, Self::Absent | Self::Needless) {
             let _ = volume.remove(UNREADY_MARKER).and_then(|()| volume.sync_folder());
         }
-        *self = unmarked;
+        *self = next;
     }
 }
 

@@ -424,7 +424,7 @@ impl DirtySet {
         &mut self,
         shards: &mut Shards,
         record: &Entry,
-        taken: &DirtyCursor,
+        flushing: &DirtyCursor,
         now_ms: u64,
     ) {
         self.settle_deferred(record);
@@ -440,7 +440,7 @@ impl DirtySet {
 
         // The files never hold the current version of a key that keeps changing. It is enough that
         // they hold a version at least as new as every entry that the walk visited.
-        if is_saved || Some(record.version) >= taken.newest {
+        if is_saved || Some(record.version) >= flushing.newest {
             entry.set_flushing(false);
         }
     }

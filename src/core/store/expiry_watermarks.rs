@@ -46,8 +46,8 @@ impl ExpiryWatermarks {
     }
 
     pub fn merge(&mut self, other: &Self) {
-        for &watermark_ms in &other.watermarks_ms {
-            self.raise(watermark_ms);
+        for &ms in &other.watermarks_ms {
+            self.raise(ms);
         }
     }
 
@@ -66,10 +66,7 @@ impl ExpiryWatermarks {
     /// The latest watermark that can concern a value which is written at `now_ms`. Those in later
     /// eras are beyond the reach of any TTL.
     pub fn latest_within_reach_ms(&self, now_ms: u64) -> Option<u64> {
-        self.watermarks_ms
-            .iter()
-            .copied()
-            .rfind(|&watermark_ms| era(watermark_ms) <= era(now_ms) + 1)
+        self.watermarks_ms.iter().copied().rfind(|&ms| era(ms) <= era(now_ms) + 1)
     }
 
     /// A number that grows whenever a watermark rises.

@@ -458,7 +458,7 @@ mod tests {
 
         while !sorted_index.extend(&shards) {}
         let no_defaults = Defaults::default();
-        let walk = SpanIter::new(&sorted_index, &shards, &no_defaults, Span::new("", None), 1);
-        assert_eq!(walk.count(), 60 * 50);
+        let values = SpanIter::new(&sorted_index, &shards, &no_defaults, Span::new("", None), 1);
+        assert_eq!(values.count(), 60 * 50);
     }
 }

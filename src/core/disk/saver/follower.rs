@@ -39,7 +39,7 @@ pub(super) struct Follower {
     read: Vec<FilePair>,
     /// The entries that the follower is waiting to find on disk. Later changes stay dirty until
     /// these have all been found.
-    taken: Option<DirtyCursor>,
+    flushing: Option<DirtyCursor>,
     /// Whether the follower has gone back to the start of the files to look for the flushing
     /// entries.
     has_started_over: bool,
@@ -61,14 +61,14 @@ impl Follower {
         for shard in 0..SHARDS {
             host.with_store(&mut |store, wall_ms| store.narrow_dirty_set(shard, wall_ms));
         }
-        Self { read, taken: None, has_started_over: false, exit_began_ms: None }
+        Self { read, flushing: None, has_started_over: false, exit_began_ms: None }
     }
 
     /// Stops following: from now on the store marks every change as dirty. Only a new snapshot
     /// saves the earlier changes that set no dirty bit.
     pub fn end(self, host: &mut dyn SaverHost) {
         host.with_store(&mut |store, _| store.dirty.set_scope(SaveScope::Everything));
-        host.abort_flush(self.taken.unwrap_or_default());
+        host.abort_flush(self.flushing.unwrap_or_default());
     }
 
     pub fn look(
@@ -83,20 +83,20 @@ impl Follower {
             self.exit_began_ms.get_or_insert(now_ms);
         }
 
-        let mut taken = self.taken.take().unwrap_or_else(|| host.take_all());
-        let mut is_saved = is_all_flushed(&mut taken, host);
+        let mut flushing = self.flushing.take().unwrap_or_else(|| host.take_all());
+        let mut is_saved = is_all_flushed(&mut flushing, host);
         for name in PLACES {
             if is_saved && !is_deferred_write_due(now_ms, host) {
                 break;
             }
             // An error is ignored. The writes are then not found, so the follower will save them
             // itself in time.
-            let _ = self.read_additions(name, cluster, &taken, volume, host);
-            is_saved = is_all_flushed(&mut taken, host);
+            let _ = self.read_additions(name, cluster, &flushing, volume, host);
+            is_saved = is_all_flushed(&mut flushing, host);
         }
 
         if !is_saved {
-            self.taken = Some(taken);
+            self.flushing = Some(flushing);
             return self.wait(now_ms, host);
         }
 
@@ -152,7 +152,7 @@ impl Follower {
         &mut self,
         name: &'static str,
         cluster: &str,
-        taken: &DirtyCursor,
+        flushing: &DirtyCursor,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
     ) -> io::Result<()> {
@@ -173,7 +173,7 @@ impl Follower {
         }
 
         let confirm_flushed = &mut only_records(|record| {
-            host.with_store(&mut |store, wall_ms| store.confirm_flushed(record, taken, wall_ms));
+            host.with_store(&mut |store, wall_ms| store.confirm_flushed(record, flushing, wall_ms));
         });
         let pair = known.and_then(|known| known.read_on(volume, confirm_flushed)).or_else(|| {
             let (pair, _) = FilePair::read(volume, name, cluster, confirm_flushed).ok()??;
@@ -193,9 +193,9 @@ fn is_deferred_write_due(uptime_ms: u64, host: &mut dyn SaverHost) -> bool {
     due_ms.is_some_and(|due_ms| due_ms <= uptime_ms)
 }
 
-fn is_all_flushed(taken: &mut DirtyCursor, host: &mut dyn SaverHost) -> bool {
+fn is_all_flushed(flushing: &mut DirtyCursor, host: &mut dyn SaverHost) -> bool {
     loop {
-        if let Some(answer) = host.ask(|store, _| store.is_all_flushed(taken)) {
+        if let Some(answer) = host.ask(|store, _| store.is_all_flushed(flushing)) {
             return answer;
         }
     }

@@ -28,14 +28,14 @@ impl dyn SaverHost + '_ {
 
     /// Turns every dirty entry into a flushing one. The store is locked for one shard at a time.
     pub(super) fn take_all(&mut self) -> DirtyCursor {
-        let mut taken = self.ask(|store, _| store.begin_saving());
-        while self.ask(|store, _| store.flush_dirty(&mut taken, &mut |_| true)) {}
-        taken
+        let mut flushing = self.ask(|store, _| store.begin_saving());
+        while self.ask(|store, _| store.flush_dirty(&mut flushing, &mut |_| true)) {}
+        flushing
     }
 
     /// Marks the flushing entries of a failed save as dirty again, shard by shard.
-    pub(super) fn abort_flush(&mut self, mut taken: DirtyCursor) {
-        while self.ask(|store, _| store.abort_flush(&mut taken)) {}
+    pub(super) fn abort_flush(&mut self, mut flushing: DirtyCursor) {
+        while self.ask(|store, _| store.abort_flush(&mut flushing)) {}
     }
 }
 
