@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator
 import operations
 import systems
 from client import PORT, Client
-from news import Sample
+from push import Sample
 from systems import VALUE_BYTES, Processes, wait_until
 from workloads import Numbered
 

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 import systems
-from news import Sample
+from push import Sample
 from systems import VALUE_BYTES, Connection, Processes
 
 Process = subprocess.Popen[bytes]

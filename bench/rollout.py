@@ -15,8 +15,8 @@ from collections.abc import Iterator
 
 from client import PORT, Client, Request
 from network import Host, Site
-from news import Sample
 from pods import EXIT_LIMIT_S
+from push import Sample
 from systems import Connection, Processes, is_ready, wait_until
 from workloads import EVENTS, VALUE
 
