@@ -69,15 +69,15 @@ def flood(options: argparse.Namespace) -> Iterator[Sample]:
 def sidecar_systems(options: argparse.Namespace) -> dict[str, Start]:
     starts = {}
     for name, binary in options.binaries.items():
-        starts[name] = group_of(binary, is_sealed=False)
-        starts[f"{name}, sealed"] = group_of(binary, is_sealed=True)
+        starts[name] = group_of(binary, is_encrypted=False)
+        starts[f"{name}, encrypted"] = group_of(binary, is_encrypted=True)
     return starts
 
 
-def group_of(binary: pathlib.Path, is_sealed: bool) -> Start:
+def group_of(binary: pathlib.Path, is_encrypted: bool) -> Start:
     def start(processes: Processes, count: int) -> list[str]:
         settings = {}
-        if is_sealed:
+        if is_encrypted:
             key = subprocess.check_output([binary, "keygen"], text=True)
             settings["GOSSIP_KEY_FILE"] = processes.file(f"keys-{len(processes.running)}", key)
         return systems.sidecars(processes, binary, count, **settings)[1]

@@ -92,7 +92,7 @@ def redis_donor(processes, keys):
 def features(options):
     """Encryption, feeds, and the rate limiter from the recipes."""
     for name, binary in options.binaries.items():
-        output = example(options, "cluster", "--sealed", 1, "--binary", binary)
+        output = example(options, "cluster", "--encrypted", 1, "--binary", binary)
         yield "fetching 10,000 keys, time encrypted ÷ plain", name, *numbers("without the start: -?#", output)
         output = example(options, "cluster", "--feeds", 20, "--seconds", 1 if options.smoke else 4, "--binary", binary)
         yield "a record's arrival to its event in 20 feeds, p99 ms", name, *numbers("p99 #,", output)

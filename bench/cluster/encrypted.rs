@@ -38,9 +38,10 @@ fn measure_newcomers(binary: &str, count: usize, key_file: &KeyFile) {
     let [empty, plain, encrypted] = donors.map(|donor| donor.times_to_ready.percentile_ms(0.5));
     println!("a newcomer, median of {count}: ready without any records in {empty:.1} ms,");
     println!(
-        "with {RECORDS} records of {VALUE_BYTES} bytes in {plain:.1} ms, sealed {encrypted:.1} ms"
+        "with {RECORDS} records of {VALUE_BYTES} bytes in {plain:.1} ms, \
+         encrypted {encrypted:.1} ms"
     );
-    println!("sealed / plain, without the start: {:.2}", (encrypted - empty) / (plain - empty));
+    println!("encrypted / plain, without the start: {:.2}", (encrypted - empty) / (plain - empty));
 }
 
 fn measure_writes(binary: &str, rounds: usize, key_file: &KeyFile) {
@@ -59,7 +60,7 @@ fn measure_writes(binary: &str, rounds: usize, key_file: &KeyFile) {
         format!("{:.1}/{:.1} ms", latencies.percentile_ms(0.5), latencies.percentile_ms(0.99))
     });
     println!("{WRITES_A_SECOND} writes a second, until they are on all of 3 nodes, p50/p99:");
-    println!("plain {plain}, sealed {encrypted}");
+    println!("plain {plain}, encrypted {encrypted}");
 }
 
 /// A node from which one newcomer after another fetches the map.
@@ -97,7 +98,7 @@ impl<'a> Donor<'a> {
         assert_eq!(
             was_encrypted,
             self.key_file.is_some(),
-            "exchanges are sealed if there is a key"
+            "exchanges are encrypted if there is a key"
         );
     }
 }

@@ -6,11 +6,12 @@ pub const HELP: &str = "Usage: cluster [--nodes N] [--dead N] [--writes N] [--ga
                [--storm WRITES_A_SECOND] [--idle SECONDS] [--binary PATH]
        cluster [--table SECONDS [--table-rate WRITES_A_SECOND]...] [--binary PATH]
        cluster --feeds N [--rate N] [--seconds N] [--binary PATH]
-       cluster --sealed ROUNDS [--binary PATH]
+       cluster --encrypted ROUNDS [--binary PATH]
 
   --table    a table for 3 and 12 nodes, so many seconds for each rate; [10]
              what happens without any of the options below
-  --sealed   what sealing adds to a newcomer's first exchange and to a
+  --encrypted
+             what encryption adds to a newcomer's first exchange and to a
              write's way to all of 3 nodes; 10 s or more for each round
   --nodes    processes started                                          [3]
   --dead     addresses more, at which connections are not even refused  [0]
@@ -78,7 +79,7 @@ impl Options {
                 Long("feeds") => options.feeds = parser.value()?.parse()?,
                 Long("rate") => options.feed_rate = parser.value()?.parse()?,
                 Long("seconds") => options.feed_seconds = parser.value()?.parse()?,
-                Long("sealed") => options.encrypted_rounds = Some(parser.value()?.parse()?),
+                Long("encrypted") => options.encrypted_rounds = Some(parser.value()?.parse()?),
                 Long("binary") => options.binary = parser.value()?.string()?,
                 Long("help") => {
                     print!("{HELP}");

@@ -23,7 +23,7 @@ pub fn measure(binary: &str, rates: &[u64], seconds: u64) {
 
     let key_file = KeyFile::new();
     for size in CLUSTER_SIZES {
-        for (name, key_file) in [("sidecar", None), ("sidecar, sealed", Some(&key_file))] {
+        for (name, key_file) in [("sidecar", None), ("sidecar, encrypted", Some(&key_file))] {
             let cluster = Cluster::start(binary, size, 0, key_file);
             print_row(&format!("{size} × {name}"), Sidecars::new(&cluster), rates, seconds);
         }
