@@ -1,5 +1,6 @@
 //! The least that a program of the sidecar's shape must do for a write: blocking threads, a locked
-//! map, and one line to each peer on a pooled connection. It has no repair, no limits and no errors.
+//! map, and one line to each peer on a persistent connection. It has no repair, no limits and no
+//! errors.
 //!
 //! Usage: yardstick OWN_IP ALL_IPS...    It serves `GET` and `PUT` on port 8080.
 

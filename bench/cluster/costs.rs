@@ -100,7 +100,7 @@ fn storm(cluster: &Cluster, writes_a_second: u64) {
 
 fn at_rest(cluster: &Cluster, time: Duration) {
     wait("all agree", || cluster.agrees());
-    // Nodes pass news on for a little while after all have it.
+    // Nodes pass a write on for a little while after all have it.
     sleep(Duration::from_secs(2));
 
     let cpu_before: Vec<_> = cluster.nodes.iter().map(|node| cpu_time(&node.process)).collect();

@@ -1,5 +1,5 @@
-//! What encryption (encryption) adds to the time in which a new node fetches 10 000 records, and to
-//! the time in which a write reaches all of 3 nodes.
+//! What encryption adds to the time in which a new node fetches 10 000 records, and to the time in
+//! which a write reaches all of 3 nodes.
 //!
 //! Plain and encrypted nodes take turns, so that a busy machine slows both alike.
 

@@ -11,7 +11,7 @@ Usage: cargo run --release --example simulate -- [OPTIONS]
       --nodes N               nodes in a cluster [100]
       --runs N                clusters, each with a seed of its own [20; 3 from 2000 nodes on]
       --seed N                the first one's seed [7]
-      --eager on|off          spread news at once, or by the timer only [on]
+      --eager on|off          push writes, or spread by the timer only  [on]
       --interval-ms MS        the timer's interval [1000]
       --rest                  let the interval grow while all agree; waking up counts as a cost
       --step-us US            processor time that a step of an exchange takes [0]
@@ -25,7 +25,7 @@ Usage: cargo run --release --example simulate -- [OPTIONS]
       --seconds S             measure the load for S seconds before and after the write [4]
       --warm-up S             let clusters run for S seconds first [2]
       --partition-seconds X   partition the cluster into halves for X seconds after the write [0]
-      --svg FILE              plot who knows the news over time
+      --svg FILE              plot who has the write over time
       --help                  print this
 ";
 

@@ -9,7 +9,7 @@ use std::time::Instant;
 const AGREE_LIMIT_S: f64 = 60.0;
 const SPREAD_LIMIT_S: f64 = 600.0;
 
-/// After this long without news, the nodes' budgets for calls are full again.
+/// After this long without writes, the nodes' budgets for calls are full again.
 const REFILL_S: f64 = 4.0;
 
 /// The measurements of one cluster.
@@ -83,7 +83,7 @@ fn warm_up(simulator: &mut Simulator, plan: &Plan, writer: usize) {
     // The traffic of that time is not typical.
     simulator.run_for(dns_lag_ms(None) * 1000);
 
-    // An earlier write opens the connections along which the writer's news travels.
+    // An earlier write opens the connections along which the writer's pushes travel.
     simulator.put(writer, "older", b"something");
     simulator.run_for(to_us(plan.warm_up_seconds));
     simulator.run_until_equal(to_us(AGREE_LIMIT_S));

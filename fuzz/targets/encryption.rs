@@ -1,7 +1,7 @@
-//! Encrypted (encrypted) sessions, with an attacker who alters, repeats and leaves out messages.
+//! Encrypted sessions, with an attacker who alters, repeats and leaves out messages.
 //!
-//! A side accepts exactly the encrypted messages, in order, and nothing after the first wrong one.
-//! Also, the same messages are read from a connection however its bytes are split into pieces.
+//! A side accepts exactly the messages that were sent, in order, and nothing after the first wrong
+//! one. Also, the same messages are read from a connection however its bytes are split into pieces.
 #![no_main]
 
 use gossip_sidecar::encryption::{

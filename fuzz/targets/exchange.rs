@@ -1,4 +1,4 @@
-//! An exchange, in either role, with a peer that sends anything at all; or pushes from such a peer.
+//! An exchange, on either side, with a peer that sends anything at all; or pushes from such a peer.
 //!
 //! The first byte of the input chooses our side (see `Scene`), and the rest is what the peer sends.
 #![no_main]

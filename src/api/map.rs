@@ -282,7 +282,8 @@ fn etag_of(entry: Option<&Entry>) -> Option<ETag> {
     entry.map(|entry| ETag::Version(entry.version))
 }
 
-/// The 404 for absent keys. For a single key it tells of the deletion, while the store knows of one.
+/// The 404 for absent keys. For a single key it tells of the deletion, while the store knows of
+/// one.
 fn none_present(store: &Store, keys: &[String], wall_ms: u64) -> Response {
     let mut response = Response::problem(404, "none of these keys is present");
     if let [key] = keys {

@@ -9,7 +9,8 @@ use crate::core::wire::is_cluster_name;
 /// is kept, since that pod's writes are still there.
 const MAX_OTHER_NAMES: usize = 128;
 
-/// Every name is one that the wire allows, and so needs no escaping in a header, in JSON or in HTML.
+/// Every name is one that the wire allows, and so needs no escaping in a header, in JSON or in
+/// HTML.
 #[derive(Clone, Default)]
 pub struct PodNames {
     own: Option<Pod>,

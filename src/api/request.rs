@@ -133,8 +133,8 @@ fn join_values<'a>(fields: &[Header<'a>], name: &str) -> Option<Cow<'a, [u8]>> {
     joined
 }
 
-/// Ignoring one bit ignores the case. That is exact, since `wanted` has only letters and dashes, and
-/// a dash without that bit is a carriage return, which no name contains.
+/// Ignoring one bit ignores the case. That is exact, since `wanted` has only letters and dashes,
+/// and a dash without that bit is a carriage return, which no name contains.
 fn is_same_name(sent: &str, wanted: &str) -> bool {
     const CASE_BIT: u8 = b'a' ^ b'A';
     let is_same = |(sent, wanted): (u8, u8)| sent | CASE_BIT == wanted | CASE_BIT;

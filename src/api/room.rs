@@ -5,7 +5,8 @@ use crate::api::encoding::{Sink, format_key_count};
 use crate::api::units::{readable_duration, readable_size};
 use crate::core::store::{Contact, Store, TtlSource};
 
-/// The header in which `/problems` and `/stats` carry the account of a nearly full map to `check` and `du`.
+/// The header in which `/problems` and `/stats` carry the account of a nearly full map to `check`
+/// and `du`.
 pub const ROOM_HEADER: &str = "Room";
 
 /// The map is nearly full once less than the limit divided by this is left. A step is advised if it

@@ -40,7 +40,8 @@ pub const MAX_REPLICAS: usize = 1_000;
 /// How long a write waits for replicas if the request has no `wait`.
 pub const DEFAULT_REPLICAS_WAIT_MS: u64 = 2_000;
 
-/// A larger buffer is not used again, since a request with a short key might hold it while it waits.
+/// A larger buffer is not used again, since a request with a short key might hold it while it
+/// waits.
 const MAX_KEY_BUFFER_BYTES: usize = 128;
 
 /// The route of the OpenFeature Remote Evaluation Protocol.

@@ -258,8 +258,8 @@ fn client_addresses(lookup: Lookup<'_>) -> Result<Vec<SocketAddr>, ConfigError> 
     SettingText::new("CLIENT_BIND", lookup).ips_with_port(port.port()?)
 }
 
-/// `AWAIT_REPLACEMENT` gives further time to the last copy alone. A longer hand-over would also keep
-/// a pod whose peer is dead, and let it accept writes for longer.
+/// `AWAIT_REPLACEMENT` gives further time to the last copy alone. A longer hand-over would also
+/// keep a pod whose peer is dead, and let it accept writes for longer.
 fn drain_timeouts(lookup: Lookup<'_>) -> Result<DrainTimeouts, ConfigError> {
     let setting = SettingText::new("DRAIN_TIMEOUT", lookup);
     let is_set = setting.is_set;

@@ -1,6 +1,6 @@
 //! Graceful shutdown, called the *drain*. Before the process exits, the node hands its last writes
-//! over to the remaining peers and saves its last snapshot. A pod with the last copy of its keys may
-//! then wait for its replacement. A second signal cuts all steps short.
+//! over to the remaining peers and saves its last snapshot. A pod with the last copy of its keys
+//! may then wait for its replacement. A second signal cuts all steps short.
 
 use crate::core::disk::SaveReason;
 use crate::core::gossip::{Drain, DrainPhase, Event, Exit, ReplicaAcks};

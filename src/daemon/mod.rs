@@ -20,8 +20,8 @@ pub use crate::core::store::cost_of;
 pub use crate::node::Secrets;
 pub use crate::peer::dns::look_up_once;
 
-/// Serves until a signal asks the process to exit. `on_ready` is called once the node is ready, with
-/// the ports that it has got.
+/// Serves until a signal asks the process to exit. `on_ready` is called once the node is ready,
+/// with the ports that it has got.
 pub fn serve(config: Config, secrets: Secrets, on_ready: &dyn Fn(&Config)) -> io::Result<()> {
     // This comes first, because as PID 1 a process ignores signals for which it has no handler.
     let signals = Signals::new()

@@ -119,7 +119,7 @@ fn wait_until_loaded(
 }
 
 /// Waits for a signal, but not for long. A long gap between two calls shows the node that its
-/// process was *frozen* (frozen or suspended), and may have missed deletions.
+/// process was frozen, as by a VM pause, and may have missed deletions.
 pub fn wait_a_heartbeat(
     node: &Node,
     snapshots: Option<&Snapshots>,

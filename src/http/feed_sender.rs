@@ -123,7 +123,8 @@ impl FeedSender {
             }
         }
 
-        // The store keeps its recent changes for a while, so that the client can reconnect and resume.
+        // The store keeps its recent changes for a while, so that the client can reconnect and
+        // resume.
         node.keep_changes(&mut node.store());
         connection.release_memory();
         None

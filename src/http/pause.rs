@@ -15,7 +15,7 @@ pub enum Pause {
     Queue,
     /// For what its [`Watch`](super::watch::Watch) names.
     Watch,
-    /// For the other connections to have their turns: it has much to do.
+    /// For the other connections to have their time slices: it has much to do.
     Others,
 }
 
@@ -27,7 +27,7 @@ pub enum TimeSlice {
 }
 
 impl TimeSlice {
-    /// Pauses a short time slice before long work.
+    /// Pauses the session before long work, if its time slice is short.
     pub fn allow(self, is_long: impl FnOnce() -> bool) -> Result<(), Pause> {
         if self == Self::Short && is_long() { Err(Pause::Others) } else { Ok(()) }
     }

@@ -1,9 +1,8 @@
 //! The operations that read the store.
 //!
 //! A read must not wait while it holds the store's lock. If a read cannot finish, it unlocks the
-//! store, pauses, and later starts over. It may wait for three things: memory for its response, its
-//! turn among the worker's long-running requests, or, in a long poll (a *blocking query*,
-//! `?wait=`), a change.
+//! store, pauses, and later starts over. It may wait for three things: memory for its response, a
+//! long time slice from its worker, or, in a long poll (a *blocking query*, `?wait=`), a change.
 
 use crate::api::listing::MAX_PAGE_BYTES;
 use crate::api::{
@@ -48,7 +47,8 @@ enum ReadAgain {
     WithMemory {
         bytes: usize,
     },
-    /// The read needs a long time slice, or the keys are not sorted yet. Each try sorts a part of them.
+    /// The read needs a long time slice, or the keys are not sorted yet. Each try sorts a part of
+    /// them.
     After(Pause),
 }
 

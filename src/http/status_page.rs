@@ -99,7 +99,8 @@ fn write_front(out: &mut String, node: &Node) -> Result<(), Pause> {
     Ok(())
 }
 
-/// `None` while the map is still arriving: a list would lack keys, and show defaults in their place.
+/// `None` while the map is still arriving: a list would lack keys, and show defaults in their
+/// place.
 fn lock_indexed(node: &Node) -> Result<Option<LockedStore<'_>>, Pause> {
     if node.may_lack_keys() {
         return Ok(None);

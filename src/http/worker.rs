@@ -4,7 +4,7 @@
 //! the session again: an event on the socket, the session's timer, or a wake-up from a thread that
 //! has changed the map or freed memory.
 //!
-//! Sessions with long-running work take turns in a queue, the *backlog*. Between two turns, the
+//! Sessions with long-running work wait in a queue, the *backlog*. Between two time slices, the
 //! worker serves all other sessions. So a short request waits for about one long request, however
 //! many long ones are queued.
 
@@ -49,7 +49,8 @@ pub struct Worker {
     free_tokens: Vec<usize>,
     runnable: Vec<usize>,
     backlog: VecDeque<usize>,
-    /// At most one for each session. It may be early, since it is not moved when the session goes on.
+    /// At most one for each session. It may be early, since it is not moved when the session goes
+    /// on.
     timers: BTreeSet<(Instant, usize)>,
 
     make_room_at: Option<Instant>,
@@ -170,7 +171,7 @@ impl Worker {
         }
     }
 
-    /// Runs each session that is runnable. Once the worker is busy, their turns are short.
+    /// Runs each session that is runnable. Once the worker is busy, their time slices are short.
     fn run_runnable(&mut self, slice_ends: Instant) {
         for index in 0..self.runnable.len() {
             // Mostly only one session is runnable, and the clock need not be read again.
@@ -184,7 +185,7 @@ impl Worker {
         self.runnable.clear();
     }
 
-    /// Gives long time slices to the sessions that have waited longest, for one time slice.
+    /// Lets the sessions that have waited longest do long work, for one [`TIME_SLICE`] in all.
     fn run_backlog(&mut self) {
         if self.backlog.is_empty() {
             return;

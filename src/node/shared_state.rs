@@ -1,7 +1,7 @@
 //! The lock around the [`GossipState`].
 //!
-//! A thread that takes the lock twice would hang, and one that goes on to lock the store could. Both
-//! mistakes compile, so a debug build panics on them.
+//! A thread that takes the lock twice would hang, and one that goes on to lock the store could.
+//! Both mistakes compile, so a debug build panics on them.
 
 use crate::core::gossip::GossipState;
 use crate::sys::sync::lock;

@@ -51,7 +51,8 @@ impl Incidents {
     }
 }
 
-/// Warns, once for each flag, of a value such as `False` or broken JSON, which is served as a string.
+/// Warns, once for each flag, of a value such as `False` or broken JSON, which is served as a
+/// string.
 ///
 /// Flags are checked when they are evaluated and not when they are written. That is when they do
 /// harm, it covers defaults and other pods' writes, and it costs a write nothing.
@@ -85,8 +86,8 @@ impl FlagWarnings {
 
 /// The log's record of deletions by prefix, each of which may remove the whole map.
 ///
-/// Only a few get a line of their own each minute. The others are summed up when the minute ends, so
-/// that a client which deletes all the time neither floods the log nor hides somebody's mistake.
+/// Only a few get a line of their own each minute. The others are summed up when the minute ends,
+/// so that a client which deletes all the time neither floods the log nor hides somebody's mistake.
 #[derive(Default)]
 pub struct DeletionLog {
     /// The end of the current minute, which begins with its first deletion.
@@ -157,7 +158,7 @@ fn describe(keys: usize, abridged_prefix: &str) -> String {
     format!("{} with the prefix {abridged_prefix}", format_key_count(keys))
 }
 
-/// The keys that a rejoin from isolation has dropped so far, and the peers that gave the proof.
+/// The keys that a rejoin after isolation has dropped so far, and the peers that gave the proof.
 #[derive(Default)]
 pub struct DroppedKeys {
     count: u64,

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// they do not drop one just as we reuse it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Idle connections to the peers that we send pushes to. `C` is a connection, or a stand-in in tests.
+/// Idle connections to the peers that we push to. `C` is a connection, or a stand-in in tests.
 pub struct ConnectionPool<C> {
     idle: Vec<Idle<C>>,
     capacity: usize,

@@ -9,8 +9,8 @@
 //! responder:             Answering ──answer──► Unproven ─────────────► Open
 //! ```
 //!
-//! To *encrypt* is to encrypt a *payload* into a *message*, and to *open* is to decrypt the message. A
-//! *frame* is a message on the wire, with its length prefix.
+//! A *payload* is encrypted into a *message*, and to *open* a message is to decrypt it. A *frame*
+//! is a message on the wire, with its length prefix.
 
 use crate::node::{Key, KeyRing, Primitives};
 use snow::params::{

@@ -1,6 +1,6 @@
 //! The lock around the core's [`GossipLoop`], the operations that threads do under that lock, and
-//! the *links*: the TCP connections on which the loop pushes fresh writes
-//! ([pushes](crate::core::push)) to peers.
+//! the *links*: the TCP connections on which the loop [pushes](crate::core::push) fresh writes to
+//! peers.
 //!
 //! The loop never waits for a peer. So any thread runs the loop itself after it has made a write or
 //! finished an exchange. The gossip thread does the remaining work.
@@ -82,7 +82,7 @@ impl Links {
         self.carry_out_and_unlock(state, effects);
     }
 
-    /// Passes on the pushes that has just been read.
+    /// Passes on the pushed records that have just been read.
     pub fn pass_on(&self) {
         let mut state = self.lock();
         let LinkState { gossip, host } = &mut *state;
@@ -90,7 +90,8 @@ impl Links {
         self.carry_out_and_unlock(state, effects);
     }
 
-    /// Records how a call has ended. Returns a call for the same thread to make next, if any is due.
+    /// Records how a call has ended. Returns a call for the same thread to make next, if any is
+    /// due.
     pub fn end_call(&self, peer: SocketAddr, outcome: Result<Outcome, Failure>) -> Option<Call> {
         let has_failed = outcome.is_err();
         self.node.events.push_without_waking(Event::Ended(peer, outcome));

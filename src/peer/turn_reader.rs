@@ -122,7 +122,7 @@ impl<'a> TurnReader<'a> {
         has_more
     }
 
-    /// Restarts the limits on time and length, for the next exchange or the next step of pushes.
+    /// Restarts the limits on time and length, for the next exchange or the next read of pushes.
     pub fn restart_limits(&mut self) {
         self.connection.begin_exchange();
         self.begin_turn();

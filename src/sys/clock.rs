@@ -11,7 +11,8 @@ pub fn now() -> SystemTime {
 
 /// A time before 1970 counts as 1970.
 pub fn since_1970() -> Duration {
-    // Where the C library serves, it is used: tools such as `faketime` can reach a program only there.
+    // Where the C library serves, it is used: tools such as `faketime` can reach a program only
+    // there.
     if cfg!(target_pointer_width = "64") {
         return SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     }

@@ -150,8 +150,9 @@ impl HttpConnection {
         let TransferRules { framing, awaits_continue, .. } = self.rules;
         let is_worthwhile = match framing {
             Framing::Length(length) => length <= MAX_DISCARDED_BYTES && !awaits_continue,
-            // Some Java clients send an empty chunked body with any method. A DELETE must be refused
-            // if it has a body, so for a valid request we read on to see whether the body is empty.
+            // Some Java clients send an empty chunked body with any method. A DELETE must be
+            // refused if it has a body, so for a valid request we read on to see whether the body
+            // is empty.
             Framing::Chunked => is_request_valid || !awaits_continue,
         };
         if !is_worthwhile || self.body.is_abandoned() {
@@ -339,9 +340,9 @@ impl HttpConnection {
         !self.output.is_empty()
     }
 
-    /// Call this before writing `bytes`. What the client of a Unix socket leaves unread stays charged
-    /// to us even after we have closed, so no reservation can cover it. When that has made memory
-    /// short, the kernel gets little more, and the connection ends with this response.
+    /// Call this before writing `bytes`. What the client of a Unix socket leaves unread stays
+    /// charged to us even after we have closed, so no reservation can cover it. When that has made
+    /// memory short, the kernel gets little more, and the connection ends with this response.
     fn guard_unix_queue(&mut self, memory: &Memory, bytes: usize) {
         if self.transport == Transport::Unix
             && !memory.has_room_on_unix_sockets(bytes + WRITE_OVERHEAD_BYTES)

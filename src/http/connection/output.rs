@@ -139,7 +139,8 @@ impl Output {
 }
 
 impl Drop for Output {
-    /// Resets a connection that is given up with data unsent, so that the kernel frees that at once.
+    /// Resets a connection that is given up with data unsent, so that the kernel frees that at
+    /// once.
     fn drop(&mut self) {
         if !self.is_empty() || self.is_queue_full() {
             let _ = self.socket.set_linger(Some(Duration::ZERO));

@@ -18,9 +18,9 @@ use std::time::Duration;
 
 const NAME_PREFIX: &str = "gossip_sidecar_";
 
-/// The body of `/stats`, as `name=value` lines or JSON: all counters and gauges, and what identifies
-/// the node and its map. The names that k8s-gossipcar has come first and in its order, since this
-/// sidecar can replace it.
+/// The body of `/stats`, as `name=value` lines or JSON: all counters and gauges, and what
+/// identifies the node and its map. The names that k8s-gossipcar has come first and in its order,
+/// since this sidecar can replace it.
 pub fn stats(node: &Node, format: TextFormat) -> String {
     let mut body = match format {
         TextFormat::Plain => StatsBody::Lines(String::new()),

@@ -252,7 +252,8 @@ impl FileLock {
             Err(write_error) => File::open(path).map_err(|_| write_error)?,
         };
 
-        // SMB reports a lock that is held as `EACCES`. Any other error says that there are no locks.
+        // SMB reports a lock that is held as `EACCES`. Any other error says that there are no
+        // locks.
         let attempt = retry_on_intr(|| flock(&file, FlockOperation::NonBlockingLockExclusive));
         if !matches!(attempt, Err(Errno::WOULDBLOCK | Errno::ACCESS)) {
             return Ok(Self { locked: Arc::new(OnceLock::from(file)) });

@@ -84,8 +84,8 @@ impl Loading {
         Some(found)
     }
 
-    /// Frees the store if the reading stands still, or if peers have been quicker. In the first case
-    /// it calls `report_stall`, before the snapshot thread can go on.
+    /// Frees the store if the reading stands still, or if peers have been quicker. In the first
+    /// case it calls `report_stall`, before the snapshot thread can go on.
     pub fn give_up_if_stalled(&self, node: &Node, report_stall: impl FnOnce()) {
         let has_other_entries = !is_untouched(&node.store());
         let now_ms = node.uptime_ms();

@@ -106,7 +106,8 @@ impl<'a> SnapshotThread<'a> {
         }
     }
 
-    /// Returns after the save at the exit, so that the process does not end in the middle of another.
+    /// Returns after the save at the exit, so that the process does not end in the middle of
+    /// another.
     pub fn keep_saving(&mut self) {
         loop {
             self.wait_until_due();
@@ -128,8 +129,8 @@ impl<'a> SnapshotThread<'a> {
         }
     }
 
-    /// Returns when a save is requested, is needed for readiness or for the marker, or is due by the
-    /// saver's schedule. Surveys the volume meanwhile.
+    /// Returns when a save is requested, is needed for readiness or for the unready marker, or is
+    /// due by the saver's schedule. Surveys the volume meanwhile.
     fn wait_until_due(&mut self) {
         loop {
             let is_requested = lock(self.requests).is_new;
@@ -161,7 +162,7 @@ impl<'a> SnapshotThread<'a> {
         !self.saver.has_lock() && self.file_lock.as_ref().is_some_and(FileLock::is_ours)
     }
 
-    /// Saves, and keeps the marker on files that do not hold the map.
+    /// Saves, and keeps the unready marker beside files that do not hold the map.
     fn save_and_mark(&mut self, request: Option<SaveReason>) -> SaveStatus {
         let state = self.node.state();
         let snapshot_status =

@@ -136,7 +136,8 @@ impl MirrorFolder {
         Ok(())
     }
 
-    /// Publishes anew what has these names in the other layout, and removes links that lead nowhere.
+    /// Publishes anew what has these names in the other layout, and removes links that lead
+    /// nowhere.
     fn convert<'a>(&mut self, names: impl Iterator<Item = &'a String>) -> io::Result<()> {
         for name in names {
             let path = self.path.join(name);
@@ -324,7 +325,8 @@ impl MirrorFolder {
             Origin::Unknown => remove_all(&keeping),
             Origin::PartlyKept => fs::write(keeping, ""),
             Origin::Sidecar(id) => {
-                // The id only saves the next mirror from keeping files, so a full volume may lack it.
+                // The id only saves the next mirror from keeping files, so a full volume may lack
+                // it.
                 let _ = fs::write(source, id);
                 remove_all(&keeping)
             }
