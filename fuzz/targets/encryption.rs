@@ -46,12 +46,12 @@ impl Side {
         Some(frame[LENGTH_BYTES..length].to_vec())
     }
 
-    /// Opens a message. `encrypted` is its payload if it is the genuine next message, and otherwise
+    /// Opens a message. `expected` is its payload if it is the genuine next message, and otherwise
     /// `None`.
-    fn open(&mut self, message: &[u8], encrypted: Option<&[u8]>) {
+    fn open(&mut self, message: &[u8], expected: Option<&[u8]>) {
         let mut buffer = vec![0; MAX_MESSAGE_BYTES];
         let opened = self.session.open(message, &mut buffer).map(|length| &buffer[..length]);
-        match encrypted {
+        match expected {
             Some(payload) if !self.is_over => assert_eq!(opened, Ok(payload)),
             _ => {
                 assert!(opened.is_err(), "an altered or reordered message was accepted");

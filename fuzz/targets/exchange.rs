@@ -169,7 +169,7 @@ fn read_pushes(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry>
         if let Message::Record(record) = &message {
             records.push(record.clone());
         }
-        let verdict = reader.receive(
+        let outcome = reader.receive(
             store,
             &params(scene.is_isolated),
             message,
@@ -177,7 +177,7 @@ fn read_pushes(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry>
             WALL_MS,
             &mut Summary::default(),
         );
-        if verdict.is_err() {
+        if outcome.is_err() {
             break;
         }
     }

@@ -58,7 +58,7 @@ fn is_json(text: &str, is_whole: bool) -> bool {
 #[derive(Default)]
 struct JsonLayout {
     depth: usize,
-    place: JsonPosition,
+    position: JsonPosition,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
@@ -73,7 +73,7 @@ enum JsonPosition {
 
 impl JsonLayout {
     fn write(&mut self, out: &mut String, char: char) {
-        self.place = match (self.place, char) {
+        self.position = match (self.position, char) {
             (JsonPosition::InString, '"') => JsonPosition::OutsideString,
             (JsonPosition::InString, '\\') => JsonPosition::AfterBackslash,
             (JsonPosition::InString | JsonPosition::AfterBackslash, _) => JsonPosition::InString,
@@ -90,19 +90,19 @@ impl JsonLayout {
         }
 
         // The contents of brackets get lines of their own, but `{}` and `[]` stay together.
-        let is_after_opening = self.place == JsonPosition::AfterOpening;
+        let is_after_opening = self.position == JsonPosition::AfterOpening;
         if is_after_opening != is_closing {
             self.begin_line(out);
         }
         escape_char(out, char);
 
-        self.place = JsonPosition::OutsideString;
+        self.position = JsonPosition::OutsideString;
         match char {
             '{' | '[' => {
                 self.depth += 1;
-                self.place = JsonPosition::AfterOpening;
+                self.position = JsonPosition::AfterOpening;
             }
-            '"' => self.place = JsonPosition::InString,
+            '"' => self.position = JsonPosition::InString,
             ',' => self.begin_line(out),
             ':' => out.push(' '),
             _ => {}

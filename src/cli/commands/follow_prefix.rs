@@ -41,7 +41,7 @@ pub enum Rewrites {
     Skip,
 }
 
-/// Where the keys of the visitor's copy have come from.
+/// Where the keys of the listener's copy have come from.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Origin {
     Unknown,
@@ -71,7 +71,7 @@ pub struct PrefixFollower<'a> {
     /// How far the changes have been visited.
     etag: Option<String>,
     origin: Origin,
-    /// The keys that the visitor takes for present.
+    /// The keys that the listener takes for present.
     present: BTreeSet<String>,
     /// Those of them for which the sidecar has no written value.
     kept: BTreeSet<String>,
@@ -117,7 +117,7 @@ impl<'a> PrefixFollower<'a> {
     pub fn advance(
         &mut self,
         wait: Duration,
-        visitor: &mut dyn PrefixListener,
+        listener: &mut dyn PrefixListener,
     ) -> CommandResult<FollowerState> {
         // Only a request that waits gets the changes, instead of a page of all keys.
         let wait = wait.max(Duration::from_millis(1));
@@ -135,50 +135,50 @@ impl<'a> PrefixFollower<'a> {
         let standing = match response.status {
             304 => FollowerState::Quiet,
             200 if response.is_delta => {
-                visit_lines(&response.body, &mut |_, state| self.pass_on_change(state, visitor))?;
+                visit_lines(&response.body, &mut |_, state| self.pass_on_change(state, listener))?;
                 if response.has_more { FollowerState::Behind } else { FollowerState::CaughtUp }
             }
             // A 413 stands for a value that has to be read alone, which a scan does.
             200 | 413 => {
-                self.rescan(visitor)?;
+                self.rescan(listener)?;
                 return Ok(FollowerState::Behind);
             }
             _ => return Err(failed(response.reason())),
         };
 
         // Reading all keys again also brings the defaults that kept keys have held back.
-        if kept_before > 0 && !self.goes_on_keeping(visitor)? {
+        if kept_before > 0 && !self.goes_on_keeping(listener)? {
             self.etag = None;
             return Ok(FollowerState::Behind);
         }
         Ok(if self.kept.len() < kept_before { FollowerState::Behind } else { standing })
     }
 
-    fn rescan(&mut self, visitor: &mut dyn PrefixListener) -> CommandResult {
+    fn rescan(&mut self, listener: &mut dyn PrefixListener) -> CommandResult {
         // The sidecar may get the map during the scan, or restart without it.
         let may_lack_keys_before = self.may_lack_keys()?;
 
         self.kept.clone_from(&self.present);
         let mut defaults = Vec::new();
         scan(self.poller, self.prefix, &mut |_, state| {
-            if state.is_default && self.would_displace_kept(&state.key) && !visitor.has(&state) {
+            if state.is_default && self.would_displace_kept(&state.key) && !listener.has(&state) {
                 defaults.push(state);
                 return Ok(());
             }
-            self.pass_on(state, visitor)
+            self.pass_on(state, listener)
         })?;
 
         let may_lack_keys = may_lack_keys_before || self.may_lack_keys()?;
         if may_lack_keys && self.origin != sidecar_of(self.read_first_key()?.etag.as_deref()) {
             self.unasked.clear();
-            self.ask_for_tombstones(usize::MAX, visitor)?;
+            self.ask_for_tombstones(usize::MAX, listener)?;
             note(&format!(
                 "the sidecar may lack keys (see keys_missing and not_listed), so absent keys are \
                  not treated as deleted until the sidecar has the map; keeping {}",
                 self.kept.len()
             ));
         } else {
-            self.stop_keeping(&defaults, visitor)?;
+            self.stop_keeping(&defaults, listener)?;
             if self.origin == Origin::PartlyKept {
                 note("the sidecar has the map again; keys that it lacks are treated as deleted");
             }
@@ -186,7 +186,7 @@ impl<'a> PrefixFollower<'a> {
 
         for default in defaults {
             if !self.would_displace_kept(&default.key) {
-                self.pass_on(default, visitor)?;
+                self.pass_on(default, listener)?;
             }
         }
 
@@ -203,32 +203,32 @@ impl<'a> PrefixFollower<'a> {
     fn stop_keeping(
         &mut self,
         defaults: &[JsonLine],
-        visitor: &mut dyn PrefixListener,
+        listener: &mut dyn PrefixListener,
     ) -> CommandResult {
         for default in defaults {
             self.kept.remove(&default.key);
         }
         while let Some(key) = self.kept.first().cloned() {
-            self.pass_on(absent(key), visitor)?;
+            self.pass_on(absent(key), listener)?;
         }
         Ok(())
     }
 
     /// Now and then asks for what no change tells: that a peer has brought the tombstone of a key
     /// which the sidecar never had, or that the sidecar has got the map.
-    fn goes_on_keeping(&mut self, visitor: &mut dyn PrefixListener) -> CommandResult<bool> {
+    fn goes_on_keeping(&mut self, listener: &mut dyn PrefixListener) -> CommandResult<bool> {
         if self.asked_at.elapsed() < ASK_AGAIN_AFTER {
             return Ok(self.is_keeping());
         }
 
-        self.ask_for_tombstones(KEYS_ASKED_AT_A_TIME, visitor)?;
+        self.ask_for_tombstones(KEYS_ASKED_AT_A_TIME, listener)?;
         Ok(self.is_keeping() && self.may_lack_keys()?)
     }
 
     fn ask_for_tombstones(
         &mut self,
         limit: usize,
-        visitor: &mut dyn PrefixListener,
+        listener: &mut dyn PrefixListener,
     ) -> CommandResult {
         if self.unasked.is_empty() {
             self.unasked.extend(self.kept.iter().cloned());
@@ -237,7 +237,7 @@ impl<'a> PrefixFollower<'a> {
         for _ in 0..limit {
             let Some(key) = self.unasked.pop() else { break };
             if self.kept.contains(&key) {
-                self.release_if_deleted(key, visitor)?;
+                self.release_if_deleted(key, listener)?;
             }
         }
         self.asked_at = Instant::now();
@@ -247,7 +247,7 @@ impl<'a> PrefixFollower<'a> {
     fn release_if_deleted(
         &mut self,
         key: String,
-        visitor: &mut dyn PrefixListener,
+        listener: &mut dyn PrefixListener,
     ) -> CommandResult {
         let response = self.poller.get(&map_target([key.as_str()]))?;
 
@@ -257,7 +257,7 @@ impl<'a> PrefixFollower<'a> {
         }
 
         let default = JsonLine::of_response(&key, response)?;
-        self.pass_on(default.unwrap_or_else(|| absent(key)), visitor)
+        self.pass_on(default.unwrap_or_else(|| absent(key)), listener)
     }
 
     /// A sidecar before version 0.3 has no list of problems, and is believed.
@@ -293,13 +293,13 @@ impl<'a> PrefixFollower<'a> {
     fn pass_on_change(
         &mut self,
         state: JsonLine,
-        visitor: &mut dyn PrefixListener,
+        listener: &mut dyn PrefixListener,
     ) -> CommandResult {
         let is_written = state.value.is_some() && !state.is_default;
         if is_written || !self.would_displace_kept(&state.key) {
-            return self.pass_on(state, visitor);
+            return self.pass_on(state, listener);
         }
-        self.release_if_deleted(state.key, visitor)
+        self.release_if_deleted(state.key, listener)
     }
 
     /// In a mirror, `a/b` also takes the place of `a`.
@@ -308,14 +308,14 @@ impl<'a> PrefixFollower<'a> {
         self.kept.contains(key) || parents.any(|parent| self.kept.contains(parent))
     }
 
-    fn pass_on(&mut self, state: JsonLine, visitor: &mut dyn PrefixListener) -> CommandResult {
+    fn pass_on(&mut self, state: JsonLine, listener: &mut dyn PrefixListener) -> CommandResult {
         self.kept.remove(&state.key);
         if state.value.is_some() {
             self.present.insert(state.key.clone());
         } else {
             self.present.remove(&state.key);
         }
-        visitor.visit(state)
+        listener.visit(state)
     }
 }
 

@@ -55,9 +55,9 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     let poller = LongPoller::new(client, RetryPolicy::AfterFirstAnswer);
     let mut follower = PrefixFollower::new(&poller, prefix, rewrites);
 
-    let mut reporter = ChangePrinter { line, rewrites, reported: HashMap::new() };
+    let mut printer = ChangePrinter { line, rewrites, reported: HashMap::new() };
     loop {
-        follower.advance(Duration::MAX, &mut reporter)?;
+        follower.advance(Duration::MAX, &mut printer)?;
     }
 }
 

@@ -48,8 +48,8 @@ impl Reserved {
         self.growing_bytes + self.final_bytes
     }
 
-    fn sum_for(&mut self, part: ReservationKind) -> &mut usize {
-        match part {
+    fn sum_for(&mut self, kind: ReservationKind) -> &mut usize {
+        match kind {
             ReservationKind::Growing => &mut self.growing_bytes,
             ReservationKind::Final => &mut self.final_bytes,
             ReservationKind::Short => &mut self.short_bytes,
@@ -57,8 +57,8 @@ impl Reserved {
     }
 
     fn replace(&mut self, old: Held, new: Held) -> Held {
-        *self.sum_for(old.part) -= old.bytes;
-        *self.sum_for(new.part) += new.bytes;
+        *self.sum_for(old.kind) -= old.bytes;
+        *self.sum_for(new.kind) += new.bytes;
         new
     }
 }
@@ -83,7 +83,7 @@ pub struct RequestReservation {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Held {
-    part: ReservationKind,
+    kind: ReservationKind,
     bytes: usize,
 }
 
@@ -98,7 +98,7 @@ enum ReservationKind {
 }
 
 impl Held {
-    const NOTHING: Self = Self { part: ReservationKind::Growing, bytes: 0 };
+    const NOTHING: Self = Self { kind: ReservationKind::Growing, bytes: 0 };
 }
 
 impl RequestMemory {
@@ -149,7 +149,7 @@ impl RequestMemory {
         ticket.acquire_in_turn(bytes, || {
             let mut reserved = lock(&self.reserved);
             let fits = reserved.long_bytes() - held.bytes + bytes <= self.max_long_bytes;
-            fits.then(|| reserved.replace(held, Held { part: ReservationKind::Final, bytes }))
+            fits.then(|| reserved.replace(held, Held { kind: ReservationKind::Final, bytes }))
         })
     }
 
@@ -166,7 +166,7 @@ impl RequestMemory {
 
         let bytes = held.bytes.saturating_add(need.in_all);
         let is_short = bytes <= self.max_short_bytes - reserved.short_bytes;
-        is_short.then(|| reserved.replace(held, Held { part: ReservationKind::Short, bytes }))
+        is_short.then(|| reserved.replace(held, Held { kind: ReservationKind::Short, bytes }))
     }
 
     fn free_for_long_bytes(&self) -> usize {
@@ -177,7 +177,7 @@ impl RequestMemory {
 impl RequestReservation {
     /// Reserves memory, or queues for it.
     pub fn take(&mut self, need: Need) -> Result<(), InQueue> {
-        if self.held.part == ReservationKind::Growing {
+        if self.held.kind == ReservationKind::Growing {
             let extended = self.memory.extend(self.held, need, &mut self.ticket);
             self.held = extended.inspect_err(|_| self.rate = None)?;
         }
