@@ -22,4 +22,4 @@ chmod +x "$folder/gossip-sidecar"
 [ "${3:-}" != --smoke ] || exit 0
 # What it seals, the tests open, which run on this machine's processor: the two agree byte for byte.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
-GOSSIP_SIDECAR_BINARY=$folder/gossip-sidecar cargo test --profile long-tests --locked --test node_tests -- sealed:: authorization:: --test-threads 2
+GOSSIP_SIDECAR_BINARY=$folder/gossip-sidecar cargo test --profile long-tests --locked --test node_tests -- encrypted:: authorization:: --test-threads 2

@@ -95,7 +95,7 @@ changed "the uptime is told in seconds" uptime 'uptime in milliseconds' src/core
     '"?uptime {ms}"' '"?uptime {}", ms / 1000'
 changed "the marker of unready files has another name" 'marker files' 'removes the marker' src/core/disk/unready_marker.rs \
     '= ".unready"' '= ".early"'
-changed "the marker of damage has another name" 'marker files' 'watermarks the damage' src/core/disk/volume.rs \
+changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \
     '= ".damage"' '= ".harm"'
 changed "the mirror's trees have another name" '0.4.0 mirror' 'continues the folder' src/cli/commands/mirror/generations.rs \
     '= "..mirror-"' '= "..tree-"'
