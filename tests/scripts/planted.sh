@@ -89,7 +89,7 @@ changed "snapshots begin with another line" snapshots 'its file is accepted' src
     '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
 changed "journals begin with another line" journal 'the journal overrides the snapshot' src/core/disk/journal.rs \
     '"gossip-sidecar journal 1 "' '"gossip-sidecar journal 2 "'
-changed "an offer of pushes are not understood" '0.3.0 push' 'travels as push' src/core/wire/extension.rs \
+changed "an offer to push is not understood" '0.3.0 push' 'travels by push' src/core/wire/extension.rs \
     '"?news" => (words' '"?tidings" => (words'
 changed "the uptime is told in seconds" uptime 'uptime in milliseconds' src/core/wire/extension.rs \
     '"?uptime {ms}"' '"?uptime {}", ms / 1000'

@@ -1,7 +1,7 @@
 """Groups of released and new sidecars whose rounds are an hour apart: a write still reaches every node at once, whoever takes it.
-If the released version knows news, the write travels as news, without any exchange.
+If the released version can push, the write is pushed, without any exchange.
 
-Usage: tests/released/news.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "news: N passed, N failed".
+Usage: tests/released/push.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "push: N passed, N failed".
 """
 
 import collections
@@ -28,7 +28,7 @@ OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
 PAIR = {1: OLD, 2: NEW}
 DOZEN = {place: NEW if place % 3 else OLD for place in range(101, 113)}
 
-# With more than 16 peers, news is passed on, mostly to addresses that differ in one bit. Here those have the other version.
+# With more than 16 peers, pushes are passed on, mostly to addresses that differ in one bit. Here those have the other version.
 TREE = {place: NEW if place.bit_count() % 2 else OLD for place in range(32, 50)}
 
 # Each with the status by which a node shows that it has arrived.
@@ -49,7 +49,7 @@ def running(binaries, settings):
 
     with contextlib.ExitStack() as stack:
         group = [stack.enter_context(Sidecar(binary, place, settings)) for place, binary in binaries.items()]
-        require("news", "all nodes turn ready", all_answer(group, "/readyz", 200))
+        require("push", "all nodes turn ready", all_answer(group, "/readyz", 200))
         yield group
 
 
@@ -70,7 +70,7 @@ def counters(group):
         sums["ended exchanges"] += int(stats["nOutSyncs"]) + int(stats["nFailedOutSyncs"])
         sums["taken"] += int(stats["nRecordsTaken"])
         sums["plain"] += int(stats["nPlainSyncs"])
-        sums["sealed"] += int(stats["nSealedSyncs"])
+        sums["encrypted"] += int(stats["nSealedSyncs"])
     return sums
 
 
@@ -79,11 +79,11 @@ def spread(group, writer, key, kind):
     writer.request(method, key + query, b"v" if method == "PUT" else None)
 
     if not all_answer(group, key, status):
-        require("news", f"{kind} of a {age_of(writer)} node reaches all others", False)
+        require("push", f"{kind} of a {age_of(writer)} node reaches all others", False)
 
 
-def try_news(group, writer, kind):
-    """Writes once. If news alone has carried the write, returns the nodes that sent it."""
+def try_push(group, writer, kind):
+    """Writes once. If push alone has carried the write, returns the nodes that sent it."""
     key = next(keys)
     if kind == "a deletion":
         spread(group, writer, key, "a value")
@@ -98,26 +98,26 @@ def try_news(group, writer, kind):
     return [it for it, sent in zip(group, sent_before) if it.stats()["nRecordsSent"] != sent]
 
 
-def check_news(name, group, writer):
+def check_push(name, group, writer):
     # It takes several attempts: the first writes open the links, and a late acknowledgement causes an exchange.
     for kind in WRITES:
-        is_news = until(lambda kind=kind: writer in try_news(group, writer, kind))
-        require("news", f"{name}: {kind} of a {age_of(writer)} node travels as news", is_news)
+        is_pushed = until(lambda kind=kind: writer in try_push(group, writer, kind))
+        require("push", f"{name}: {kind} of a {age_of(writer)} node travels by push", is_pushed)
 
 
 def check_passing_on(name, group, writer):
     def is_passed_on_by_both():
-        return {age_of(it) for it in try_news(group, writer, "a value") if it is not writer} == {"released", "new"}
+        return {age_of(it) for it in try_push(group, writer, "a value") if it is not writer} == {"released", "new"}
 
-    require("news", f"{name}: both versions pass on the news of a {age_of(writer)} node", until(is_passed_on_by_both))
+    require("push", f"{name}: both versions pass on the pushes of a {age_of(writer)} node", until(is_passed_on_by_both))
 
 
 def check_transport(name, group, transport):
     sums = counters(group)
-    compare(f"{name}: all connections were {transport}", [transport], [it for it in ["plain", "sealed"] if sums[it]])
+    compare(f"{name}: all connections were {transport}", [transport], [it for it in ["plain", "encrypted"] if sums[it]])
 
 
-# Between versions without news, exchanges and relays do its job.
+# Between versions without push, exchanges and relays do its job.
 with running(DOZEN, {}) as nodes:
     for number, node in enumerate(nodes):
         spread(nodes, node, next(keys), "a value")
@@ -126,10 +126,10 @@ with running(DOZEN, {}) as nodes:
 if version_of(OLD) >= (0, 3, 0):
     encrypted = {"GOSSIP_KEY_FILE": file("keys", run(OLD, ["keygen"])[1])}
 
-    for transport, settings in [("plain", {}), ("sealed", encrypted)]:
+    for transport, settings in [("plain", {}), ("encrypted", encrypted)]:
         with running(PAIR, settings) as nodes:
             for node in nodes:
-                check_news(f"a {transport} pair", nodes, node)
+                check_push(f"a {transport} pair", nodes, node)
             check_transport(f"a {transport} pair", nodes, transport)
 
         with running(TREE, settings) as nodes:
@@ -137,4 +137,4 @@ if version_of(OLD) >= (0, 3, 0):
                 check_passing_on(f"a {transport} tree", nodes, node)
             check_transport(f"a {transport} tree", nodes, transport)
 
-finish("news")
+finish("push")
