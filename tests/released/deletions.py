@@ -18,8 +18,8 @@ STAYING, ABSENT = [1, 2], 3
 PLACES = [*STAYING, ABSENT]
 SETTINGS = {"CLIENT_PORT": "8081", "TOMBSTONE_TTL": "4s", "SERVICE_DNS_NAME": ",".join(f"{NET}.{place}" for place in PLACES)}
 
-# The proof covers a key with a ttl only among binaries that keep expiry marks.
-OLD_HAS_MARKS = version_of(OLD) >= (0, 6, 0)
+# The proof covers a key with a ttl only among binaries that keep expiry watermarks.
+OLD_HAS_WATERMARKS = version_of(OLD) >= (0, 6, 0)
 
 require = functools.partial(sidecar.require, "deletions")
 nodes = {}
@@ -97,15 +97,15 @@ try:
     for place in PLACES:
         await_ready("first", place)
 
-    absence("old-files", NEW, proves_login=OLD_HAS_MARKS)
-    absence("old-peers", NEW, proves_login=OLD_HAS_MARKS)
+    absence("old-files", NEW, proves_login=OLD_HAS_WATERMARKS)
+    absence("old-peers", NEW, proves_login=OLD_HAS_WATERMARKS)
 
     roll("forward", NEW, STAYING)
     absence("all-new", NEW, proves_login=True)
-    absence("rolled-back", OLD, proves_login=OLD_HAS_MARKS)
+    absence("rolled-back", OLD, proves_login=OLD_HAS_WATERMARKS)
 
     roll("back", OLD, STAYING)
-    absence("all-old", OLD, proves_login=OLD_HAS_MARKS)
+    absence("all-old", OLD, proves_login=OLD_HAS_WATERMARKS)
 
     # What the older binary has left behind spoils no later evidence, even about the logins that it has written.
     write("written-by-old")

@@ -1,8 +1,8 @@
-"""The expiry marks that came with 0.6.0. A mark is the latest expiry that has removed a value, and a node that loses it could take a
-live key for a deleted one. This test follows a mark from one binary over the wire to the other, and through its journal back to the
-first. deletions.py tests what the binaries prove with marks.
+"""The expiry watermarks that came with 0.6.0. A watermark is the latest expiry that has removed a value, and a node that loses it could
+take a live key for a deleted one. This test follows a watermark from one binary over the wire to the other, and through its
+journal back to the first. deletions.py tests what the binaries prove with watermarks.
 
-Usage: tests/released/marks.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "marks: N passed, N failed".
+Usage: tests/released/watermarks.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "watermarks: N passed, N failed".
 """
 
 import functools
@@ -18,10 +18,10 @@ from tap import Tap
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
 SETTINGS = {"CLIENT_PORT": "8081", "SYNC_INTERVAL": "100ms", "DRAIN_TIMEOUT": "0s"}
 
-# In a journal, a line with this revision holds a mark.
-REVISION_OF_MARKS = 2**62
+# In a journal, a line with this revision holds a watermark.
+REVISION_OF_WATERMARKS = 2**62
 
-require = functools.partial(sidecar.require, "marks")
+require = functools.partial(sidecar.require, "watermarks")
 
 
 def let_a_value_expire(name, node):
@@ -33,8 +33,8 @@ def let_a_value_expire(name, node):
     return range(began_ms, int(time.time() * 1000))
 
 
-def mark_told(name, tap):
-    """A called node tells its marks only to a caller whose `keeps 0` it has understood."""
+def watermark_told(name, tap):
+    """A called node tells its watermarks only to a caller whose `keeps 0` it has understood."""
     line = rb"^\?marks (\d+)\n"
     require(name, until(lambda: tap.find(line)))
 
@@ -45,7 +45,7 @@ def await_saved(name, journal, pattern):
     require(name, until(lambda: journal.exists() and re.search(pattern.encode(), journal.read_bytes())))
 
 
-def follow_a_mark(name, first, second, place):
+def follow_a_watermark(name, first, second, place):
     with_files = SETTINGS | {"SNAPSHOT_FILE": str(FILES / name)}
     journal = FILES / f"{name}.journal"
 
@@ -55,11 +55,11 @@ def follow_a_mark(name, first, second, place):
         tap = Tap(place + 1, origin)
 
         with Sidecar(second, place + 2, with_files | {"SERVICE_DNS_NAME": tap.ip}) as saver:
-            mark_ms = mark_told(f"{name}: the node tells its mark", tap)
-            check(f"{name}: the mark is the expiry in Unix milliseconds", None if mark_ms in expiry_ms else f"it is {mark_ms}")
+            told_ms = watermark_told(f"{name}: the node tells its watermark", tap)
+            check(f"{name}: the watermark is the expiry in Unix milliseconds", None if told_ms in expiry_ms else f"it is {told_ms}")
 
-            await_saved(f"{name}: the caller saves the mark", journal, f"\nrevision {REVISION_OF_MARKS} {mark_ms:012x}\n")
-            await_saved(f"{name}: and what it has seen as marked", journal, f"\nseen\nseen .*{origin.stats()['node']}:")
+            await_saved(f"{name}: the caller saves the watermark", journal, f"\nrevision {REVISION_OF_WATERMARKS} {told_ms:012x}\n")
+            await_saved(f"{name}: and its version vector as watermarked", journal, f"\nseen\nseen .*{origin.stats()['node']}:")
             saver.crash()
 
     with Sidecar(first, place + 3, with_files) as heir:
@@ -67,9 +67,9 @@ def follow_a_mark(name, first, second, place):
         tap = Tap(place + 4, heir)
 
         with Sidecar(second, place + 5, SETTINGS | {"SERVICE_DNS_NAME": tap.ip}):
-            compare(f"{name}: it is the same mark", mark_ms, mark_told(f"{name}: that node has a mark", tap))
+            compare(f"{name}: it is the same watermark", told_ms, watermark_told(f"{name}: that node has a watermark", tap))
 
 
-follow_a_mark("forward", OLD, NEW, 1)
-follow_a_mark("back", NEW, OLD, 11)
-finish("marks")
+follow_a_watermark("forward", OLD, NEW, 1)
+follow_a_watermark("back", NEW, OLD, 11)
+finish("watermarks")
