@@ -2,7 +2,8 @@
 it says with `?left` that a pod has drained. With `?mixed` it tells of a pod of an earlier release. A released and a new node call each
 other through a tap, which records what the called one says.
 
-Usage: tests/released/claims.py RELEASED-BINARY NEW-BINARY BINARY-BEFORE-0.5.0    The last line is the verdict: "claims: N passed, N failed".
+Usage: tests/released/map_status.py RELEASED-BINARY NEW-BINARY BINARY-BEFORE-0.5.0
+The last line is the verdict: "map-status: N passed, N failed".
 """
 
 import functools
@@ -19,7 +20,7 @@ SETTINGS = {"CLIENT_PORT": "8081", "SYNC_INTERVAL": "100ms", "DRAIN_TIMEOUT": "0
 ABSENT_PEER = f"{NET}.255"
 DEGRADED_MS = 3_600_000
 
-require = functools.partial(sidecar.require, "claims")
+require = functools.partial(sidecar.require, "map-status")
 
 
 def listing(*ips):
@@ -96,4 +97,4 @@ places = iter(range(1, 250, 4))
 for direction, binaries in {"a released node calls a new one": (OLD, NEW), "a new node calls a released one": (NEW, OLD)}.items():
     for check_lines in [check_whole, check_degraded, check_starting, check_departure, check_mixed]:
         check_lines(direction, *binaries, next(places))
-finish("claims")
+finish("map-status")
