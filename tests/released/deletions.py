@@ -61,7 +61,7 @@ def write(name):
     live.update([f"key/{name}/kept-flag", f"key/{name}/kept-login"])
 
 
-def miss_deletions(name, returning_binary, proves_login):
+def miss_deletions(name, rejoining_binary, proves_login):
     """Deletes two of the keys that `write` has written, while one node is away."""
     flag, login = f"key/{name}/deleted-flag", f"key/{name}/deleted-login"
     nodes.pop(ABSENT).stop()
@@ -70,7 +70,7 @@ def miss_deletions(name, returning_binary, proves_login):
         confirmed(name, place, "DELETE", f"/map/{key}", 1)
     require(f"{name}: the tombstones are purged", until(lambda: all(it.stats()["tombstones"] == "0" for it in nodes.values())))
 
-    start(ABSENT, returning_binary)
+    start(ABSENT, rejoining_binary)
     await_ready(name, ABSENT)
     confirmed(name, ABSENT, "PUT", "/map/back", 2, b"on")
 
@@ -81,9 +81,9 @@ def miss_deletions(name, returning_binary, proves_login):
         compare(f"{name}: node {place} has the live keys and no others", sorted(live), sorted(keys_of(place)))
 
 
-def absence(name, returning_binary, proves_login):
+def absence(name, rejoining_binary, proves_login):
     write(name)
-    miss_deletions(name, returning_binary, proves_login)
+    miss_deletions(name, rejoining_binary, proves_login)
 
 
 def roll(name, binary, places):

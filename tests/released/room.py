@@ -44,31 +44,31 @@ def check_size(name, caller_binary, called_binary, place):
             compare(f"{name}: it stays unready for lack of room", (503, True), (status, b"MAX_STORE_BYTES" in reason))
 
 
-def check_silent_holder(name, caller_binary, called_binary, place):
-    holder_ip = f"{NET}.{place + 3}"
-    group = SETTINGS | {"SERVICE_DNS_NAME": f"{NET}.{place},{holder_ip}"}
+def check_silent_ttl_source(name, caller_binary, called_binary, place):
+    ttl_source_ip = f"{NET}.{place + 3}"
+    group = SETTINGS | {"SERVICE_DNS_NAME": f"{NET}.{place},{ttl_source_ip}"}
 
-    def blames_holder(node):
+    def blames_ttl_source(node):
         """The account of a map full of tombstones names the pod that keeps them there."""
-        return holder_ip in (node.header("/stats", "Room") or "")
+        return ttl_source_ip in (node.header("/stats", "Room") or "")
 
     with Sidecar(called_binary, place, group) as called:
-        with Sidecar(called_binary, place + 3, group | {"TOMBSTONE_TTL": f"{LONG_TTL_MS}ms"}) as holder:
+        with Sidecar(called_binary, place + 3, group | {"TOMBSTONE_TTL": f"{LONG_TTL_MS}ms"}) as ttl_source:
             require(f"{name}: two nodes have met", until(lambda: called.status("GET", "/readyz") == 200))
             called.fill()
             called.request("DELETE", "/map?all=true")
 
-            require(f"{name}: one goes by the other's TOMBSTONE_TTL", until(lambda: blames_holder(called)))
-            holder.crash()
+            require(f"{name}: one goes by the other's TOMBSTONE_TTL", until(lambda: blames_ttl_source(called)))
+            ttl_source.crash()
         tap = Tap(place + 1, called)
 
         with Sidecar(caller_binary, place + 2, SETTINGS | {"SERVICE_DNS_NAME": tap.ip}) as caller:
-            await_line(f"{name}: it tells a newcomer of the silent pod", tap, f"?keeps {LONG_TTL_MS} {holder_ip}")
-            require(f"{name}: the newcomer goes by that pod too", until(lambda: blames_holder(caller)))
+            await_line(f"{name}: it tells a newcomer of the silent pod", tap, f"?keeps {LONG_TTL_MS} {ttl_source_ip}")
+            require(f"{name}: the newcomer goes by that pod too", until(lambda: blames_ttl_source(caller)))
 
 
 places = iter(range(1, 250, 4))
 for direction, binaries in {"a released node calls a new one": (OLD, NEW), "a new node calls a released one": (NEW, OLD)}.items():
-    for check_lines in [check_size, check_silent_holder]:
+    for check_lines in [check_size, check_silent_ttl_source]:
         check_lines(direction, *binaries, next(places))
 finish("room")

@@ -66,7 +66,7 @@ fn a_repair_is_asked_for_from_version_2_on() {
 }
 
 #[test]
-fn late_answers_to_push_are_skipped_only_on_a_link() {
+fn late_answers_to_pushes_are_skipped_only_on_a_link() {
     for (push, expected) in [(Agreed, Ok(Next::Listen)), (Offered, Err(Refusal::Grammar))] {
         let [mut store, _] = equal_stores();
         let params = speaking(2, push);

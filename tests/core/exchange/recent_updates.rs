@@ -41,7 +41,7 @@ fn assert_agree(outcome: &Outcome, initiator: &Store, responder: &Store) {
 }
 
 #[test]
-fn small_push_of_either_side_takes_one_round_trip() {
+fn a_small_update_of_either_side_takes_one_round_trip() {
     for (ours, theirs) in [(1, 0), (0, 1), (1, 1), (8, 8), (16, 0), (0, 16), (12, 16)] {
         let (mut initiator, mut responder) = pair();
         for (store, count, name) in [(&mut initiator, ours, "a"), (&mut responder, theirs, "b")] {
@@ -91,7 +91,7 @@ fn the_responder_finds_which_of_its_updates_the_initiator_lacks() {
 }
 
 #[test]
-fn push_explains_only_what_it_says() {
+fn an_update_explains_only_what_it_says() {
     // Besides the pushes, each side has something old that the other lacks.
     for (ours_old, theirs_old) in [(true, false), (false, true), (true, true)] {
         let (mut initiator, mut responder) = pair();
@@ -134,7 +134,7 @@ fn a_fresher_record_of_the_responder_comes_back_in_the_same_round_trip() {
 }
 
 #[test]
-fn large_push_is_announced_and_asked_for() {
+fn a_large_update_is_announced_and_asked_for() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "large", 100_000);
     put(&mut initiator, "small", 3);
@@ -154,7 +154,7 @@ fn large_push_is_announced_and_asked_for() {
 }
 
 #[test]
-fn the_first_turn_with_push_fits_into_one_packet() {
+fn the_first_turn_with_recent_updates_fits_into_one_packet() {
     let mut whole = 0;
     let mut announced = 0;
     let mut left_to_comparison = 0;
@@ -193,7 +193,7 @@ fn the_first_turn_with_push_fits_into_one_packet() {
 }
 
 #[test]
-fn a_key_beyond_the_limit_is_no_push() {
+fn a_key_beyond_the_limit_is_no_recent_update() {
     for (key_bytes, lines) in [(MAX_RECENT_KEY_BYTES, 3), (MAX_RECENT_KEY_BYTES + 1, 2)] {
         let (mut initiator, mut responder) = pair();
         put(&mut initiator, &"k".repeat(key_bytes), 1);
@@ -243,7 +243,7 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
 }
 
 #[test]
-fn a_peer_that_is_wrongly_thought_to_know_the_push_still_gets_it() {
+fn a_peer_that_is_wrongly_thought_to_know_an_update_still_gets_it() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "news", 8);
     let wrong = KnownToHave { node: Some(2), revision: u64::MAX, pushed_revision: 0 };
@@ -255,7 +255,7 @@ fn a_peer_that_is_wrongly_thought_to_know_the_push_still_gets_it() {
 }
 
 #[test]
-fn an_isolated_node_only_announces_its_push() {
+fn an_isolated_node_only_announces_its_updates() {
     let (mut initiator, mut responder) = pair();
     put(&mut initiator, "news", 8);
     put(&mut responder, "theirs", 8);

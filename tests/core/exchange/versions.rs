@@ -36,13 +36,13 @@ fn a_connection_stays_at_version_1_unless_the_responder_says_that_it_speaks_2() 
         for (responder_version, versions, for_version) in [(1, [1; 4], 0), (2, [1, 2, 2, 2], 1)] {
             let outcomes = exchanges(responder_version, tombstone_ttl_ms);
 
-            let watermarks_lines = [for_version, 0, 0, 0];
+            let watermark_lines = [for_version, 0, 0, 0];
             for (index, outcome) in outcomes.iter().enumerate() {
                 let hello = String::from_utf8_lossy(&outcome.turns[0]);
                 let answer = String::from_utf8_lossy(&outcome.turns[1]);
                 assert!(hello.starts_with(&format!("hello {} ", versions[index])), "{hello}");
                 assert_eq!(answer.matches(&keeps).count(), for_ttl, "{answer}");
-                assert_eq!(answer.matches("?marks").count(), watermarks_lines[index], "{answer}");
+                assert_eq!(answer.matches("?marks").count(), watermark_lines[index], "{answer}");
             }
         }
     }

@@ -58,7 +58,7 @@ fn watermarked_evidence_and_its_watermarks_outlast_a_new_snapshot() {
 }
 
 #[test]
-fn a_roll_back_unmarks_the_evidence_so_far_for_good_and_no_later_evidence() {
+fn a_roll_back_leaves_only_the_earlier_evidence_without_watermarks_for_good() {
     for reason in [SaveReason::Running, SaveReason::Exit] {
         let mut pod = Pod::new();
         add_evidence(&mut pod, 7);

@@ -80,7 +80,7 @@ fn new_pods_wait_for_a_cached_nxdomain_but_pass_their_startup_probe() {
 }
 
 #[test]
-fn a_new_pod_gets_push_a_second_after_dns_lists_it() {
+fn a_new_pod_gets_pushes_a_second_after_dns_lists_it() {
     for seed in 0..3 {
         let settings =
             Settings { seed, nodes: 12, dns_lag_us: 2 * SECOND_US, ..Settings::default() };

@@ -241,7 +241,7 @@ fn a_leaf_that_has_failed_is_tried_after_its_back_off_three_times_in_all() {
 }
 
 #[test]
-fn a_busy_leaf_is_tried_until_it_has_the_push() {
+fn a_busy_leaf_is_tried_until_it_has_the_write() {
     let mut writer = Writer::with_undelivered_write(1);
 
     for now_ms in (1..200).step_by(20) {
@@ -265,7 +265,7 @@ fn a_new_connection_gets_one_more_exchange_to_become_a_link() {
 }
 
 #[test]
-fn a_process_with_two_addresses_gets_push_at_one_that_responds() {
+fn a_process_with_two_addresses_gets_pushes_at_one_that_responds() {
     let mut writer = Writer::with_peers(2);
     let same_process = Summary { peer: Some(77), ..taking_pushes() };
     for peer in [1, 2] {
@@ -316,7 +316,7 @@ fn other_exchanges_leave_room_for_deliveries() {
 }
 
 #[test]
-fn a_node_that_push_has_missed_has_one_round_early() {
+fn a_node_that_a_push_has_missed_has_one_round_early() {
     let mut writer = Writer::with_links();
     writer.pod.handle(Event::MissedPush);
     assert_eq!(writer.step(), Action::WaitUntil(100));

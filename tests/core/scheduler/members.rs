@@ -175,7 +175,7 @@ fn whoever_confirmed_before_a_newcomer_has_to_respond_once_more() {
 }
 
 #[test]
-fn a_drain_needs_two_holders_that_stay() {
+fn a_drain_needs_two_replicas_that_stay() {
     let mut members = listing(&[1, 2, 3, 4]);
     assert!(!ReplicaAcks::of(&members, 0).have_taken_over(), "nobody is known yet");
 

@@ -54,7 +54,7 @@ fn deliveries_come_before_a_peer_that_has_more() {
 }
 
 #[test]
-fn an_hour_without_push_costs_nothing_but_rounds() {
+fn an_hour_without_writes_costs_nothing_but_rounds() {
     let mut pod = idle_pod(100);
     assert!(calls_until(&mut pod, 1, HOUR_MS / 2, |_| KNEW_IT).is_empty());
 }

@@ -60,7 +60,7 @@ fn a_write_travels_once_to_each_peer_wakes_its_waiters_and_is_timed() {
 }
 
 #[test]
-fn a_waiter_learns_of_the_expiry_of_a_value_that_came_as_push() {
+fn a_waiter_learns_of_the_expiry_of_a_value_that_came_by_push() {
     let cluster = linked_cluster(2);
     let mut feed = Feed::open(&cluster.nodes[1], "brief", None);
     let mut map = Default::default();

@@ -140,7 +140,7 @@ fn only_the_first_exchange_on_a_connection_waits_for_a_proof() {
 }
 
 #[test]
-fn encryption_ten_thousand_records_adds_little() {
+fn encrypting_ten_thousand_records_adds_little() {
     const RECORDS: usize = 10_000;
     let file = KeyFile::new(&[&fresh_key()]);
 

@@ -5,7 +5,7 @@ use crate::cluster::push::wait_for_links;
 use crate::support::{Cluster, eventually, same};
 
 #[test]
-fn push_is_encrypted_and_acknowledged_and_outlives_a_change_of_key() {
+fn pushes_are_encrypted_and_acknowledged_and_outlive_a_change_of_key() {
     let old = fresh_key();
     let new = fresh_key();
     let file = KeyFile::new(&[&old]);

@@ -54,7 +54,7 @@ fn only_an_ack_is_answered_and_an_exchange_may_follow_in_the_same_packet() {
 }
 
 #[test]
-fn push_is_refused_until_an_exchange_has_agreed_on_it() {
+fn a_push_is_refused_until_an_exchange_has_agreed_on_it() {
     let node = node();
     let plain = connect(&node);
     assert!(!say(&plain, &first_turn(""), "done").contains("?news"));
@@ -79,7 +79,7 @@ fn a_line_that_is_no_push_ends_the_link_and_the_records_before_it_stay() {
 }
 
 #[test]
-fn push_that_waited_for_a_frozen_process_is_not_merged() {
+fn a_push_that_waited_for_a_frozen_process_is_not_merged() {
     let node = node();
     let mut stream = link(&node);
 

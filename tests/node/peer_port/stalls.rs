@@ -73,9 +73,9 @@ fn an_answer_that_is_merely_late_does_not_point_to_the_mtu() {
 #[test]
 fn a_pooled_connection_that_was_dropped_while_idle_does_not_point_to_the_mtu() {
     let (node, listener) = node_and_peer();
-    let kept = accept_call(&listener);
-    say(&kept, "done 00000007 0 0\n");
-    read_turn(&kept);
+    let pooled = accept_call(&listener);
+    say(&pooled, "done 00000007 0 0\n");
+    read_turn(&pooled);
 
     assert!(!blames_mtu(&node, &accept_call(&listener)));
 }

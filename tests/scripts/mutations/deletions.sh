@@ -12,21 +12,21 @@ absence "weaker guard: only the marks of the peer" store/seen_versions.rs \
     '|| holder_watermarks.may_have_removed(expires_ms)' '|| holder_watermarks.may_have_removed(expires_ms) && false'
 absence "the proof leaves out keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks && false {'
 
-marks() {
+watermarks() {
     mutation "marks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::watermarks
 }
-marks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
-marks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start_ms);' 'let _ = start_ms;'
-marks "an outdated tombstone raises none" store/map.rs 'self.proof.watermarks.raise(expired_ms);' 'let _ = expired_ms;'
-marks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
-marks "an ephemeral tombstone comes without them" exchange/mod.rs 'if watermarks.must_precede(entry) &&' 'if false &&'
-marks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.watermarks.must_precede(entry)' ' && (store.live() < usize::MAX)'
+watermarks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
+watermarks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start_ms);' 'let _ = start_ms;'
+watermarks "an outdated tombstone raises none" store/map.rs 'self.proof.watermarks.raise(expired_ms);' 'let _ = expired_ms;'
+watermarks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
+watermarks "an ephemeral tombstone comes without them" exchange/mod.rs 'if watermarks.must_precede(entry) &&' 'if false &&'
+watermarks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.watermarks.must_precede(entry)' ' && (store.live() < usize::MAX)'
 news "an ephemeral tombstone is pushes without its marks" push/outbox.rs ' || store.proof.watermarks.must_precede(entry)' ''
-marks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
-marks "there is only one" store/expiry_watermarks.rs 'ms / ERA_MS
+watermarks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
+watermarks "there is only one" store/expiry_watermarks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS
 }'
-marks "they are told only once" exchange/mod.rs 'if self.summary.watermarks_told != level {' 'if self.summary.watermarks_told.is_none() {'
+watermarks "they are told only once" exchange/mod.rs 'if self.summary.watermarks_told != level {' 'if self.summary.watermarks_told.is_none() {'
 
 absence "a guest ends an isolation" gossip/rejoin.rs \
     'if is_in_touch {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'
