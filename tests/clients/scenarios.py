@@ -527,7 +527,7 @@ def connections_are_kept(stage):
         same(client.call("get_at_once", keys=keys), keys)
     assert len(proxy.connections) <= 2 * len(keys), len(proxy.connections)
 
-    # Kept connections do not keep the process.
+    # Pooled connections do not keep the process.
     client.process.stdin.close()
     same((client.process.wait(IDLE_S / 2), client.log.read_text()), (0, ""))
 
@@ -558,7 +558,7 @@ def only_a_read_is_repeated_when_its_answer_is_lost(stage):
     client.put("a", b"1")
 
     def lose_an_answer():
-        """Each call then begins on a kept connection."""
+        """Each call then begins on a pooled connection."""
         client.call("get", "a")
         proxy.methods.clear()
         proxy.answers_to_lose = 1

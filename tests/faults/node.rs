@@ -225,7 +225,7 @@ impl Node {
         if self.is_frozen() {
             Ok(())
         } else {
-            Err(format!("node {} is not halted", self.target.index))
+            Err(format!("node {} is not frozen", self.target.index))
         }
     }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The smoke tests, and the tests of sealed exchanges and of tokens, with a binary for another architecture, under qemu-user.
+# The smoke tests, and the tests of encrypted exchanges and of tokens, with a binary for another architecture, under qemu-user.
 # Usage: tests/scripts/emulated.sh amd64|arm64|armv7 BINARY [--smoke]    --smoke runs the smoke tests alone. amd64 needs no emulator.
 # Needs qemu-aarch64-static and qemu-arm-static (Debian: qemu-user-static), and cargo.
 set -euo pipefail
@@ -20,6 +20,6 @@ chmod +x "$folder/gossip-sidecar"
 "$folder/gossip-sidecar" --version | grep -q ", $rust)\$" || { echo "emulated: --version does not name $rust" >&2 && exit 1; }
 "$(dirname "${BASH_SOURCE[0]}")/smoke.sh" "$folder/gossip-sidecar"
 [ "${3:-}" != --smoke ] || exit 0
-# What it seals, the tests open, which run on this machine's processor: the two agree byte for byte.
+# What it encrypts, the tests decrypt, which run on this machine's processor: the two agree byte for byte.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 GOSSIP_SIDECAR_BINARY=$folder/gossip-sidecar cargo test --profile long-tests --locked --test node_tests -- encrypted:: authorization:: --test-threads 2

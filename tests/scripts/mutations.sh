@@ -34,7 +34,7 @@ serving() {
     mutation "serving pods: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::serving_pods
 }
 claim() {
-    mutation "claims: $1" "src/core/$2" "${@:3}" --test core_tests exchange::map_status
+    mutation "map status: $1" "src/core/$2" "${@:3}" --test core_tests exchange::map_status
 }
 degraded() {
     mutation "degraded: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::degraded
@@ -60,7 +60,7 @@ promise() {
     mutation "$@" --test core_tests scenarios::promises
 }
 order() {
-    mutation "order: $1" "${@:2}" --test core_tests store::sorted_index
+    mutation "sorted index: $1" "${@:2}" --test core_tests store::sorted_index
 }
 # Holes in feeds: the model checker must find them by itself, some also the clients in simulated clusters.
 feed() {
@@ -71,7 +71,7 @@ everywhere() {
     mutation "$1, simulated" "${@:2}" --test core_tests scenarios::feeds::
 }
 news() {
-    mutation "pushes: $1" "src/core/$2" "${@:3}" --test core_tests -- push:: scheduler::deliveries exchange::links
+    mutation "push: $1" "src/core/$2" "${@:3}" --test core_tests -- push:: scheduler::deliveries exchange::links
 }
 absence() {
     mutation "absence: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::absences
@@ -80,7 +80,7 @@ deletion() {
     mutation "confirmed DELETE: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::confirmed_deletes
 }
 returning() {
-    mutation "return: $1" "src/core/$2" "${@:3}" --test core_tests exchange::rejoining
+    mutation "rejoin: $1" "src/core/$2" "${@:3}" --test core_tests exchange::rejoining
 }
 
 for rules_file in tests/scripts/mutations/*.sh; do

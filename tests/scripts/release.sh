@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds a release and tries it: sizes, the image by `docker load`, the same bytes when it is built and packed again, and the smoke
-# tests and those of sealed exchanges with the ARM binaries under qemu-user.
+# tests and those of encrypted exchanges with the ARM binaries under qemu-user.
 # Usage: tests/scripts/release.sh    Needs what .ci/static-build needs, docker, qemu-user-static, qemu-user and faketime.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 # shellcheck source=tests/scripts/lib/checks.sh
@@ -98,7 +98,7 @@ print(*(it["platform"]["architecture"] + ":" + blob(blob(it)["config"])["archite
 for arch in arm64 armv7; do
     tests/scripts/emulated.sh $arch "$folder/$name-$arch" >"$scratch/smoke-$arch" 2>&1
     status=$?
-    check $status "the smoke tests pass on $arch, under qemu, and those of sealed exchanges: $(
+    check $status "the smoke tests pass on $arch, under qemu, and those of encrypted exchanges: $(
         grep '^smoke: \|^test result' "$scratch/smoke-$arch" | tr '\n' ' '
     )"
     [ $status -eq 0 ] || cat "$scratch/smoke-$arch"

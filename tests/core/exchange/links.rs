@@ -1,7 +1,7 @@
-//! How an exchange agrees on pushes, and what it costs while pushes are on its way.
+//! How an exchange agrees on push, and what it costs while pushes are on their way.
 //!
-//! Pushes are records that are pushed between exchanges. A link is a connection whose two sides have
-//! agreed to send pushes.
+//! Push sends fresh writes between exchanges. A link is a connection whose two sides have
+//! agreed on it.
 
 use crate::support::{
     FRESH, Outcome, WALL_MS, contents, finish_exchange, member, store_with, values,
@@ -85,7 +85,7 @@ fn late_answers_to_pushes_are_skipped_only_on_a_link() {
 fn a_round_repeats_only_the_updates_that_may_still_be_on_their_way() {
     for (kind, sent) in [(ExchangeKind::AntiEntropy, 1), (ExchangeKind::default(), 2)] {
         let mut stores = equal_stores();
-        for (key, ms_ago) in [("arrived", 51), ("on its way", 50)] {
+        for (key, ms_ago) in [("arrived", 51), ("on their way", 50)] {
             let _ = stores[0].put(key, Vec::new(), None, WALL_MS - ms_ago);
             let record = stores[0].entry(key).expect("it was just written").clone();
             let _ = stores[1].merge(record, WALL_MS);

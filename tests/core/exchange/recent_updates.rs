@@ -1,4 +1,4 @@
-//! Recent updates ("pushes") in the first turn of an exchange, before anything is compared.
+//! Recent updates in the first turn of an exchange, before anything is compared.
 //!
 //! A small update is sent whole (`put`), a large one is only announced (`recent`). If the updates
 //! account for the difference between the two root digests, no comparison is needed.
@@ -92,7 +92,7 @@ fn the_responder_finds_which_of_its_updates_the_initiator_lacks() {
 
 #[test]
 fn an_update_explains_only_what_it_says() {
-    // Besides the pushes, each side has something old that the other lacks.
+    // Besides the recent updates, each side has something old that the other lacks.
     for (ours_old, theirs_old) in [(true, false), (false, true), (true, true)] {
         let (mut initiator, mut responder) = pair();
         let old = |key| value(key, Version::new(WALL_MS - 7_000_000, 0, 9), b"old");

@@ -83,8 +83,8 @@ fn a_tombstone_of_an_early_expiry_raises_the_watermarks_of_whoever_purges_it() {
     let tombstone = login.to_tombstone_from(WALL_MS + LOGIN_TTL_MS).with_ephemeral(false);
     let _ = fast.merge(tombstone, WALL_MS);
 
-    // The tombstone is pushed on a new connection, so no watermarks come with it. It has the version of
-    // the login, so the reporter then agrees with the holder.
+    // The tombstone is pushed on a new connection, so no watermarks come with it. It has the
+    // version of the login, so the reporter then agrees with the holder.
     let caller = ExchangeParams { protocol_version: 1, ..member() };
     exchange_as((&mut fast, caller), (&mut reporter, member()), WALL_MS);
     exchange(&mut reporter, &mut holder, WALL_MS);

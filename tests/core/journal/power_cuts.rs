@@ -64,7 +64,8 @@ fn check_history(seed: u64, steps: u64) -> bool {
 
     disk.reboot(&mut Rng::with_seed(seed ^ steps));
     let next = Pod::start(&disk, 100);
-    // A cut can leave a hole in the first batch of a save that has several, which looks like damage.
+    // A cut can leave a hole in the first batch of a save that has several, which looks like
+    // damage.
     let is_hole = |why: &String| why.contains("the journal is damaged") && was_cut;
     assert!(
         next.rejected.iter().all(is_hole),

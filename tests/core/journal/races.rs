@@ -7,8 +7,8 @@ use gossip_sidecar::disk::{SaveOutcome, SaveReason};
 use std::cell::RefCell;
 use std::rc::Rc;
 
-/// Freezes the pod `slow` within its next save that writes, while the pod `quick` saves a write. Both
-/// writes have to be on disk soon afterwards, although the two pods cannot reach each other.
+/// Freezes the pod `slow` within its next save that writes, while the pod `quick` saves a write.
+/// Both writes have to be on disk soon afterwards, although the two pods cannot reach each other.
 fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
     for steps in 0.. {
         let mut group = prepare();
@@ -43,9 +43,9 @@ fn race(prepare: fn() -> Sharers, slow: u32, quick: u32) {
         let saved = group.after_power_cut();
         assert!(
             saved.contains_key("slow") && saved.contains_key("quick"),
-            "halted at step {steps}"
+            "frozen at step {steps}"
         );
-        group.assert_heals(&format!("halted at step {steps}"));
+        group.assert_heals(&format!("frozen at step {steps}"));
     }
 }
 

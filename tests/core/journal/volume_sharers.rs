@@ -229,7 +229,8 @@ impl Sharer {
         self.pod.store().purge_expired(wall_ms);
         self.pod.survey_if_due();
 
-        // A follower may read on and start over for the writes that it has taken, and for later ones.
+        // A follower may read on and start over for the writes that it has taken, and for later
+        // ones.
         for _ in 0..4 {
             if self.pod.due_in_ms() != Some(0) {
                 return;

@@ -11,7 +11,7 @@ use siphasher::sip::SipHasher13;
 const DAY_MS: u64 = 86_400_000;
 const LOGIN_TTL_MS: u64 = 30 * DAY_MS;
 
-/// A pod with a mark, and with a receipt and a seen revision of this peer.
+/// A pod with a watermark, and with a receipt and a version vector item of this peer.
 fn add_evidence(pod: &mut Pod, peer: u32) {
     pod.put("key", "value", None);
     let store = pod.store();
@@ -21,7 +21,7 @@ fn add_evidence(pod: &mut Pod, peer: u32) {
     store.proof.watermarks.raise(peer.into());
 }
 
-/// Whether the store's seen revision of this peer is marked, and whether its receipt is.
+/// Whether this peer's item in the version vector has watermarks, and whether its receipt has.
 fn has_watermarks(store: &Store, peer: u32) -> [bool; 2] {
     let seen = store.proof.version_vector.all().find(|item| item.node == peer);
     let receipt = store.proof.receipts.all().iter().find(|receipt| receipt.node == peer);

@@ -1,4 +1,4 @@
-//! Pushes: the tree that it travels along, what a node sends, and what its receiver does.
+//! Push: the tree that writes travel along, what a node sends, and what its receiver does.
 
 mod tree;
 mod batching;

@@ -1,4 +1,4 @@
-//! What the receiver of pushes does with it.
+//! What the receiver of pushes does with them.
 
 use crate::support::{FRESH, WALL_MS, member, store, store_with, tombstone, value};
 use gossip_sidecar::push::PushReader;

@@ -35,7 +35,7 @@ fn a_process_that_was_frozen_does_not_take_the_time_from_what_waited_meanwhile()
         }
         assert!(
             simulator.counters.turns_to_frozen_nodes > 0,
-            "no message has waited for the halted node"
+            "no message has waited for the frozen node"
         );
 
         simulator.put_for(3, "key", b"value", Some(20_000));

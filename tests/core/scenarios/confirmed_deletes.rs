@@ -1,5 +1,5 @@
-//! A DELETE with `replicas` at a node that the key has not reached. The simulator itself checks that
-//! each confirmed DELETE wins; these scenarios bring about the cases in which one could lose.
+//! A DELETE with `replicas` at a node that the key has not reached. The simulator itself checks
+//! that each confirmed DELETE wins; these scenarios bring about the cases in which one could lose.
 
 use super::{HOUR_MS, SECOND_US, Tally, add_counts, settle, swarm, swarm_from_env};
 use crate::simulator::{Role, Settings, Simulator, Trouble};
@@ -223,7 +223,7 @@ fn a_full_node_cannot_fetch_but_can_be_fetched_from() {
     }
 }
 
-/// A node that was away withholds its old values until its peers have given their verdicts.
+/// A node that was away withholds its old values until its peers have given their deletion reports.
 #[test]
 fn a_replica_that_withholds_the_key_does_not_count() {
     const TOMBSTONE_TTL_MS: u64 = 20_000;
@@ -244,7 +244,7 @@ fn a_replica_that_withholds_the_key_does_not_count() {
         simulator.partition(&[2]);
         simulator.run_for(2 * TOMBSTONE_TTL_MS * 1_000);
 
-        // Only the calls of node 2 fail now, so it answers but gets no verdict.
+        // Only the calls of node 2 fail now, so it answers but gets no deletion report.
         simulator.put(2, "new", b"value");
         simulator.heal();
         simulator.partition_one_way(&[2]);

@@ -183,7 +183,8 @@ fn replaced_under_a_wrong_clock(seed: u64) -> Tally {
     let error_ms = group.draw_clock_error_ms();
     group.simulator.nodes[VICTIM].wall.ahead_ms = error_ms;
 
-    // A dead pod's clock only matters to a peer that heard it last, so one replacement rarely tells.
+    // A dead pod's clock only matters to a peer that heard it last, so one replacement rarely
+    // tells.
     let mut victim = VICTIM;
     for _ in 0..5 {
         group.run_up_to(60 * SECOND_US);
@@ -227,7 +228,7 @@ fn reverted(seed: u64) -> Tally {
         [seed; 2].map(|seed| Group::new(seed, 2, SHORT_TOMBSTONE_TTL_US / 1000));
     let others = group.all().split_off(1);
 
-    // A restarted process vouches for all revisions in its files: see CONSISTENCY.md.
+    // A restarted process vouches for all revisions in its files: see "Isolation" in PROTOCOL.md.
     let reboots = group.happens("a reboot after a revert");
     if !reboots {
         group.write_some(1);
@@ -267,7 +268,7 @@ fn reverted(seed: u64) -> Tally {
 }
 
 /// A pod misses the revert, and so knows the victim only at revisions that are then counted again.
-/// Later it meets pods that are returning with new keys.
+/// Later it meets pods that are rejoining with new keys.
 fn reverted_while_another_is_away(seed: u64) -> Tally {
     const AWAY: usize = 2;
     let [mut group, mut snapshot] =

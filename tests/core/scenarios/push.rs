@@ -1,6 +1,6 @@
 //! What a steady flow of writes costs.
 //!
-//! *Pushes* are fresh writes that are pushed down a tree of nodes over open links, without an
+//! Fresh writes are pushed down a tree of nodes over open links, without an
 //! exchange. A *forwarder* is a node that passes pushes on to a subtree. The periodic *rounds* of
 //! exchanges repair whatever the tree has missed.
 

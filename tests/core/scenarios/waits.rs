@@ -112,7 +112,7 @@ fn a_write_is_confirmed_by_peers_that_have_only_just_been_met() {
     }
 }
 
-/// The newcomer might replace a holder, so those that have confirmed must be asked again.
+/// The newcomer might replace a replica, so those that have confirmed must be asked again.
 #[test]
 fn a_write_that_lacks_one_ack_is_confirmed_once_a_newcomer_is_met() {
     for seed in seeds(50) {

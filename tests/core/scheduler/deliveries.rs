@@ -1,6 +1,6 @@
 //! Exchanges that stand in for links, and forwarders that are replaced.
 //!
-//! Pushes travels down a tree on pooled connections, called *links*. A *forwarder* is a peer that
+//! Pushes travel down a tree on pooled connections, called *links*. A *forwarder* is a peer that
 //! passes our pushes on to a part of the tree; a *leaf* passes nothing on. The node under test has
 //! the address 0, so its forwarders are at the powers of two.
 
@@ -36,8 +36,7 @@ impl Writer {
         writer
     }
 
-    /// A pod with links to its forwarders 16, 8, 4 and 2 and to its leaf 1, which have had all
-    /// pushes.
+    /// A pod with links to its forwarders 16, 8, 4 and 2 and to its leaf 1, which have all writes.
     fn with_links() -> Self {
         let mut writer = Self::with_peers(31);
         writer.write();

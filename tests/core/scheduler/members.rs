@@ -49,12 +49,12 @@ fn fail(members: &mut Members, address: u32) {
     members.record_failed_exchange(to_address(address), Failure::default(), 0);
 }
 
-/// How many nodes count as holders of a revision, for a write that wants two.
+/// How many nodes count as having acknowledged a revision, for a write that wants two.
 fn acks(members: &Members, revision: u64) -> usize {
     ReplicaAcks::of(members, revision).count(2)
 }
 
-/// Makes these calls twice over, since a holder has to respond again after any newcomer.
+/// Makes these calls twice over, since a replica has to respond again after any newcomer.
 fn after_calls(mut members: Members, exchanges: &[(u32, Summary)]) -> Members {
     for &(address, summary) in exchanges.iter().chain(exchanges) {
         call(&mut members, address, summary);

@@ -1,4 +1,5 @@
-//! Calls that are wanted of every peer: while a write waits for replicas, and while the node drains.
+//! Calls that are wanted of every peer: while a write waits for replicas, and while the node
+//! drains.
 
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, idle_pod, open_next, peers, sorted};

@@ -162,8 +162,8 @@ impl Simulator {
         let now_ms = self.true_time_ms();
         let has_ended = |entry: &Entry| !entry.has_value(now_ms);
 
-        // A node that returns from an isolation drops a value whose tombstone is gone only in a call
-        // of its own.
+        // A node that returns from an isolation drops a value whose tombstone is gone only in a
+        // call of its own.
         let is_gone_anyway = !self.is_running(node, incarnation)
             || self.oracle.written(key, version).is_some_and(has_ended)
             || self.oracle.was_forgotten(key, version);

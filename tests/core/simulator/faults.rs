@@ -113,7 +113,7 @@ impl Simulator {
         let mut freezes = FreezeDetector::default();
         let epoch = Epoch::default();
         for uptime_ms in (0..=process.uptime_ms(self.now_us)).step_by(HEARTBEAT_MS as usize) {
-            assert_eq!(freezes.heartbeat(uptime_ms), epoch, "a running process feels halted");
+            assert_eq!(freezes.heartbeat(uptime_ms), epoch, "a running process feels frozen");
         }
 
         let resumed_ms = process.uptime_ms(process.frozen_until_us);
@@ -123,7 +123,8 @@ impl Simulator {
         }
     }
 
-    /// Ends a freeze of this length as a suspended machine does: the uptime has not counted the freeze.
+    /// Ends a freeze of this length as a suspended machine does: the uptime has not counted the
+    /// freeze.
     pub fn resume_machine(&mut self, node: usize, frozen_for_us: u64) {
         assert!(self.nodes[node].is_frozen(self.now_us), "node {node} has run meanwhile");
         self.nodes[node].started_us += frozen_for_us;

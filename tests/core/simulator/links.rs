@@ -1,4 +1,4 @@
-//! Pushes on the simulated connections: sending it, losing it on the way, and reading it.
+//! Pushes on the simulated connections: sending them, losing them on the way, and reading them.
 //!
 //! A *link* is a pooled connection that may carry pushes. The core's gossip loop and [`PushReader`]
 //! run here as they do in the sidecar; this file stands in for the sockets.
@@ -229,7 +229,7 @@ impl Simulator {
             match answer {
                 Ok(None) => {}
                 Ok(Some(Message::Ack(index))) => self.answer_ack(parcel, index),
-                Ok(Some(other)) => panic!("node {node} answers news with {other:?}"),
+                Ok(Some(other)) => panic!("node {node} answers a push with {other:?}"),
                 Err(_) => {
                     self.counters.pushes_refused += 1;
                     self.reset_link(parcel);

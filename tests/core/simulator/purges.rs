@@ -88,7 +88,7 @@ impl Simulator {
         }
     }
 
-    /// Asserts that each value which a node has dropped on its rejoin from an isolation was deleted
+    /// Asserts that each value which a node has dropped on rejoining after an isolation was deleted
     /// meanwhile, was overwritten by one with a TTL, or has expired by the true time.
     pub(super) fn check_dropped_after_isolation(&mut self, node: usize) {
         let ends_the_key =

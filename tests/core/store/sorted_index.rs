@@ -1,4 +1,4 @@
-//! The store's sorted index of keys, its *order*: that it agrees with a sorted map, and that a read
+//! The store's sorted index of keys: that it agrees with a sorted map, and that a read
 //! visits few entries beyond those that it returns.
 
 use crate::support::{COLLIDING, WALL_MS, contents};
@@ -34,7 +34,8 @@ fn visible(store: &Store, wall_ms: u64) -> BTreeMap<String, Version> {
     stored.chain(defaults).filter_map(with_version).collect()
 }
 
-/// What a value adds to the ETag of a list. Pods that differ in this cannot answer 304 for each other.
+/// What a value adds to the ETag of a list. Pods that differ in this cannot answer 304 for each
+/// other.
 fn etag_hash(key: &str, version: Version) -> u64 {
     let text = version.to_string();
     let (time, node) = text.split_once('-').unwrap();
@@ -145,7 +146,7 @@ fn compare_with_sorted_map(seeds: std::ops::Range<u64>) {
             for _ in 0..4 * numbers {
                 change_any_key(&mut store, rng, numbers, deleting_percent, wall_ms);
 
-                // Round 0 has no order, round 1 builds it between the changes, and later rounds
+                // Round 0 has no index, round 1 builds it between the changes, and later rounds
                 // keep it.
                 if round == 1 && rng.u32(..300) == 0 {
                     store.extend_index();

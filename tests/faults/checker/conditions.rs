@@ -86,7 +86,7 @@ impl Conditional<'_> {
                 verdict.found(Broken::Wait, format!("it ended too early: {watch}"));
             }
         } else if watch.version.as_deref() == Some(self.known_version) {
-            verdict.found(Broken::Wait, format!("it was no news: {watch}"));
+            verdict.found(Broken::Wait, format!("nothing had changed: {watch}"));
         }
     }
 

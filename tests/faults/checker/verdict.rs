@@ -12,7 +12,7 @@ pub struct Verdict {
     /// The keys of which a deleted value came back in a way that the documentation admits.
     pub excused: BTreeMap<String, Excuse>,
     /// Reads that were compared with the writes: values, absences, and blocking queries that ended
-    /// without news.
+    /// without a change.
     pub reads: usize,
     /// Processes that became ready and were asked for keys that all others had before.
     pub newcomers: usize,
@@ -62,7 +62,7 @@ pub enum Broken {
     Misordered,
     /// A write with `If-Match` was accepted or refused against the facts.
     Condition,
-    /// A blocking query returned too early, or did not return although there was news.
+    /// A blocking query returned too early, or did not return although there was a change.
     Wait,
     /// A process lacked a key that all had before it started, and did not respond with 503.
     Early,

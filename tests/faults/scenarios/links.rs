@@ -75,8 +75,8 @@ fn small_mtu(run: &mut Run) -> Result<Proof, Unfinished> {
     Ok(proof)
 }
 
-/// Not every stall proves a small MTU: a pooled connection that never answers may just have died. So
-/// large values go to one node after the other, and thus over ever more paths.
+/// Not every stall proves a small MTU: a pooled connection that never answers may just have died.
+/// So large values go to one node after the other, and thus over ever more paths.
 fn write_until_mtu_is_logged(run: &Run) -> Result<(), String> {
     let clients = run.clients();
     let key = clients.unique_key("large");

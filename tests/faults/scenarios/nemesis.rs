@@ -46,7 +46,7 @@ type Act = (&'static str, fn(&mut Run) -> Result<(), String>);
 /// The acts that any episode may have.
 const ACTS: [Act; 9] = [
     ("kill", kill),
-    ("halt", freeze),
+    ("freeze", freeze),
     ("restart", restart),
     ("rolling", rolling),
     ("busy", busy),
@@ -178,7 +178,7 @@ fn freeze(run: &mut Run) -> Result<(), String> {
         for &index in &frozen {
             run.cluster.nodes[index].freeze()?;
         }
-        run.cluster.wait("the nodes are halted", FREEZE_LIMIT, |cluster| {
+        run.cluster.wait("the nodes are frozen", FREEZE_LIMIT, |cluster| {
             frozen.iter().try_for_each(|&index| cluster.nodes[index].check_frozen())
         })?;
         let left = Instant::now();

@@ -24,7 +24,8 @@ fn cut_off(run: &mut Run) -> Result<Proof, Unfinished> {
     Ok(proof)
 }
 
-/// Waits until one node saves, one pair of files is left, and no node has a problem with the volume.
+/// Waits until one node saves, one pair of files is left, and no node has a problem with the
+/// volume.
 pub fn wait_until_healed(run: &Run) -> Result<(), String> {
     run.cluster.wait_until_ready()?;
     run.cluster.wait("the volume has healed", HEAL_LIMIT, |cluster| {
@@ -54,7 +55,7 @@ pub fn freeze_saver(run: &mut Run) -> Result<(), String> {
 
     run.disturbed(|run| {
         run.cluster.nodes[saver].freeze()?;
-        run.cluster.wait("the saver is halted", FREEZE_LIMIT, |cluster| {
+        run.cluster.wait("the saver is frozen", FREEZE_LIMIT, |cluster| {
             cluster.nodes[saver].check_frozen()
         })?;
         run.cluster.nodes[saver].target.record_end(Fate::Lost);
@@ -65,8 +66,8 @@ pub fn freeze_saver(run: &mut Run) -> Result<(), String> {
     })
 }
 
-/// The saver reaches no other node until the power fails. If it `exits` meanwhile, its successor has
-/// to merge what it has saved.
+/// The saver reaches no other node until the power fails. If it `exits` meanwhile, its successor
+/// has to merge what it has saved.
 pub fn cut_off_saver(run: &mut Run, exits: bool) -> Result<Proof, String> {
     let saver = find_saver(run)?;
 

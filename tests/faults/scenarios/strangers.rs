@@ -65,7 +65,7 @@ const FAILURES: [&str; 10] = [
 fn strangers(run: &mut Run) -> Result<Proof, Unfinished> {
     let victim = run.cluster.nodes.len() - 1;
     let member = run.random.usize(..victim);
-    let key = run.cluster.key.as_ref().ok_or("the cluster is not sealed".to_owned())?;
+    let key = run.cluster.key.as_ref().ok_or("the cluster is not encrypted".to_owned())?;
     let ips = run.cluster.network.open_to_strangers(victim, ADDRESSES)?;
     let stage = Stage {
         run,

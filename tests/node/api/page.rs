@@ -87,7 +87,7 @@ fn the_front_page_shows_peers_and_writes_and_may_load_and_run_nothing() {
 fn a_peer_agrees_although_each_exchange_carries_writes() {
     let [near, far] = named_pair();
 
-    // A value of this size is not sent by push, but by an exchange.
+    // A value of this size is not pushed, but sent in an exchange.
     eventually("an exchange has begun with a difference", || {
         assert!(far.request("PUT", "/map/large", &[b'x'; 20 * KIB]).status < 300);
         assert!(!page(&near, "").contains("differs"));

@@ -1,6 +1,6 @@
-//! Writes that travel as *pushes*: pushed at once over *links*, the connections that nodes keep open
+//! Writes that are pushed at once over *links*, the connections that nodes keep open
 //! between exchanges. In a large group the writer tells only a few nodes, the *heads*, which pass
-//! the pushes on. The periodic rounds of exchanges are an hour apart here, so they cannot help.
+//! the writes on. The periodic rounds of exchanges are an hour apart here, so they cannot help.
 
 use super::fill;
 use crate::support::{Cluster, Feed, Node, eventually, same};
@@ -112,7 +112,7 @@ fn a_peer_that_reads_nothing_costs_no_memory_delays_nobody_and_catches_up() {
     writer.write("last", "value");
     wait_for_value(&[running], "last", "value");
 
-    eventually("the writer gives up on the halted node", || {
+    eventually("the writer gives up on the frozen node", || {
         same(writer.count("nFailedOutSyncs") > 0, true)
     });
     assert!(writer.resident_kib() < before_kib + 2_048, "{before_kib} KiB before");

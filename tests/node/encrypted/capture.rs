@@ -159,6 +159,6 @@ fn encrypting_ten_thousand_records_adds_little() {
     let plain = measure("accept", "nPlainSyncs");
     let encrypted = measure("send", "nSealedSyncs");
 
-    println!("{RECORDS} records: plain {plain} bytes, sealed {encrypted}");
+    println!("{RECORDS} records: plain {plain} bytes, encrypted {encrypted}");
     assert!(encrypted * 100 < plain * 105, "{encrypted} instead of {plain}");
 }

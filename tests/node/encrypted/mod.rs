@@ -1,4 +1,4 @@
-//! Encrypted (encrypted and authenticated) exchanges: what a stranger can see, and do.
+//! Encrypted and authenticated exchanges: what a stranger can see, and do.
 //!
 //! A *call* is a connection that an initiator opens, and each message on it travels in a *frame*.
 //! The first frame and its answer open a *session*. Since a first frame could be a replayed copy,
@@ -124,7 +124,8 @@ impl Caller {
     /// Makes the session's next frame, without sending it.
     fn encrypt(&mut self, text: &str) -> Vec<u8> {
         let mut frame = vec![0; MAX_FRAME_BYTES];
-        let length = self.session.encrypt(text.as_bytes(), &mut frame).expect("it can be sealed");
+        let length =
+            self.session.encrypt(text.as_bytes(), &mut frame).expect("it can be encrypted");
         frame.truncate(length);
         frame
     }

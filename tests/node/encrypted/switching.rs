@@ -97,7 +97,7 @@ fn encryption_is_turned_on_node_by_node_without_a_loss() {
 
         let before: Vec<u64> =
             cluster.nodes.iter().map(|node| node.count("nSealedSyncs")).collect();
-        eventually("all exchanges are sealed", || {
+        eventually("all exchanges are encrypted", || {
             let now = cluster.nodes.iter().map(|node| node.count("nSealedSyncs"));
             same(now.zip(&before).all(|(now, before)| now > before + 3), true)
         });

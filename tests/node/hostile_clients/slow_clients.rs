@@ -243,7 +243,7 @@ fn a_freeze_of_the_node_does_not_count_against_its_clients() {
     let (start, rest) = upload.split_at(2 * KIB);
 
     // A busy machine may delay the test itself for so long that a client is slow after all.
-    eventually("all uploads outlast a halt", || {
+    eventually("all uploads outlast a freeze", || {
         // There is memory for two, and the third waits.
         let mut clients = [(); 3].map(|()| node.client());
         for client in &mut clients {

@@ -6,7 +6,8 @@ use std::process::{Command, Stdio};
 
 const REQUESTS: usize = 100;
 
-/// After a large body, the read that usually finds nothing may find the next request, and save a wait.
+/// After a large body, the read that usually finds nothing may find the next request, and save a
+/// wait.
 const LEAST_CALLS_EACH: usize = 3;
 
 /// Calls that do not depend on the request: for a contended lock, and for the clock without a vDSO.

@@ -162,9 +162,9 @@ fn a_peer_that_closes_pooled_connections_has_not_failed() {
 /// The time within which a node waits for the first byte on a pooled connection.
 const FIRST_BYTE_LIMIT: Duration = Duration::from_secs(1);
 
-/// Starts a node whose only peer is the test. After one exchange, `end` does something to the kept
-/// connection, and the node must run its next exchange on a new one without counting a failure.
-/// Returns how long the node took to connect again.
+/// Starts a node whose only peer is the test. After one exchange, `end` does something to the
+/// pooled connection, and the node must run its next exchange on a new one without counting a
+/// failure. Returns how long the node took to connect again.
 fn time_to_replace(end: impl FnOnce(&TcpStream)) -> Duration {
     let ips = fresh_ips(2);
     let all = ips.iter().copied().map(IpAddr::from).collect::<Vec<_>>();

@@ -1,6 +1,6 @@
 //! Pushes between the exchanges of a connection, from a peer that the test plays.
 //!
-//! *Pushes* are records that are pushed outside an exchange. Both sides agree on it with `?news` in
+//! Push sends records outside an exchange. Both sides agree on it with `?news` in
 //! an exchange, which makes their connection a *link*. `ack N` asks for the same line as a receipt,
 //! and `pass N` makes the receiver a *head*, which passes the following records on to other nodes.
 
@@ -10,7 +10,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// A first turn in version 2 of the protocol, which has pushes.
+/// A first turn in version 2 of the protocol, which supports push.
 fn first_turn(lines: &str) -> String {
     hello("default", "00000007").replace("hello 1", "hello 2") + lines + "\n"
 }

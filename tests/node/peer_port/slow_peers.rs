@@ -138,9 +138,9 @@ fn frozen_peers_do_not_delay_a_write_to_others() {
     let before = failures();
     cluster.nodes[0].write("key", "after");
     eventually("the write is there", || same(cluster.nodes[1].read("key"), "after".to_owned()));
-    assert_eq!(failures(), before, "the write waited for a halted peer to time out");
+    assert_eq!(failures(), before, "the write waited for a frozen peer to time out");
 
-    eventually("a halted one fails", || same(failures() > before, true));
+    eventually("a frozen one fails", || same(failures() > before, true));
     for frozen in &cluster.nodes[2..] {
         frozen.signal("CONT");
     }

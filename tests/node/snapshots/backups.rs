@@ -1,5 +1,5 @@
-//! Restoring a backup: `import` reads a copy of a snapshot and its journal, and a throw-away sidecar
-//! reads a copy of the whole folder.
+//! Restoring a backup: `import` reads a copy of a snapshot and its journal, and a throw-away
+//! sidecar reads a copy of the whole folder.
 
 use super::{Volume, fill, start_alone, status, stop};
 use crate::support::{Node, binary_path, eventually, fresh_ips, run_with_input, same};

@@ -25,7 +25,7 @@ fn files_are_marked_until_a_ready_node_has_saved_them() {
     let mut node = volume.start(&addresses, 0, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0]))]);
     node.wait_until_ready();
     assert_eq!(node.read("early"), "value");
-    eventually("the mark is gone", || same(has_marker(), false));
+    eventually("the marker is gone", || same(has_marker(), false));
     node.kill();
 
     let node = volume.start(&addresses, 0, &[]);
@@ -43,7 +43,7 @@ fn the_degraded_state_outlasts_a_restart_until_a_peer_has_given_the_map() {
 
     let mut node = volume.start(&addresses, 0, &[("READY_TIMEOUT", "0s")]);
     write_and_await_save(&node, &volume, "since");
-    eventually("the mark tells", || {
+    eventually("the marker tells", || {
         same(marker().is_some_and(|text| text.contains("doubted")), true)
     });
     node.kill();

@@ -1,19 +1,19 @@
 # shellcheck shell=bash
 # The proof of deletion for values with a TTL, guests, and pods that are alone. Sourced by tests/scripts/mutations.sh.
 
-# Guards against a fast clock that are weaker than the expiry marks. Each drops a live key in the swarm of absences.
+# Guards against a fast clock that are weaker than the expiry watermarks. Each drops a live key in the swarm of absences.
 absence "weaker guard: none" store/seen_versions.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
 absence "weaker guard: the present clock" store/map.rs 'self.dirty.note_time(uptime_ms);' \
     'self.dirty.note_time(uptime_ms); self.proof.watermarks = Default::default(); self.proof.watermarks.raise(self.cluster_time_ms(wall_ms));'
-absence "weaker guard: marks that are never passed on" exchange/mod.rs 'store.proof.watermarks.merge(watermarks);' 'let _ = &store;'
-absence "weaker guard: marks that are passed on only with seen" exchange/mod.rs \
+absence "weaker guard: watermarks that are never passed on" exchange/mod.rs 'store.proof.watermarks.merge(watermarks);' 'let _ = &store;'
+absence "weaker guard: watermarks that are passed on only with the version vector" exchange/mod.rs \
     'store.proof.watermarks.merge(watermarks);' 'if self.params.is_isolated { store.proof.watermarks.merge(watermarks); }'
-absence "weaker guard: only the marks of the peer" store/seen_versions.rs \
+absence "weaker guard: only the watermarks of the peer" store/seen_versions.rs \
     '|| holder_watermarks.may_have_removed(expires_ms)' '|| holder_watermarks.may_have_removed(expires_ms) && false'
 absence "the proof leaves out keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks && false {'
 
 watermarks() {
-    mutation "marks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::watermarks
+    mutation "watermarks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::watermarks
 }
 watermarks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
 watermarks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start_ms);' 'let _ = start_ms;'
@@ -21,7 +21,7 @@ watermarks "an outdated tombstone raises none" store/map.rs 'self.proof.watermar
 watermarks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
 watermarks "an ephemeral tombstone comes without them" exchange/mod.rs 'if watermarks.must_precede(entry) &&' 'if false &&'
 watermarks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.watermarks.must_precede(entry)' ' && (store.live() < usize::MAX)'
-news "an ephemeral tombstone is pushes without its marks" push/outbox.rs ' || store.proof.watermarks.must_precede(entry)' ''
+news "an ephemeral tombstone is pushed without its watermarks" push/outbox.rs ' || store.proof.watermarks.must_precede(entry)' ''
 watermarks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
 watermarks "there is only one" store/expiry_watermarks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS

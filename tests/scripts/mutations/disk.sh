@@ -14,7 +14,7 @@ journal "a torn batch is believed" disk/journal.rs 'keys.iter().any(|&key| batch
 journal "a torn tail comes back" disk/file_pair.rs 'file.sync()?;' ''
 journal "it waits for a large snapshot" disk/saver/writer.rs 'if is_journal_due {' 'if is_journal_due && false {'
 journal "the new snapshot lacks its last batches" disk/saver/writer.rs 'Some(snapshot))?;' 'Some(snapshot).filter(|_| false))?;'
-journal "version vector are taken after the records" disk/saver/own_files.rs 'save.add_seen(self);' \
+journal "the version vector is read after the records" disk/saver/own_files.rs 'save.add_seen(self);' \
     'host.with_store(&mut |store, _| save.seen = store.vector_including_self()); save.add_seen(self);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
 journal "expired values are replayed" disk/restore.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
@@ -61,8 +61,8 @@ mutation "a snapshot walks on through a rebuilt table" src/core/disk/snapshot.rs
     '(&self.cursor) {' '(&self.cursor) && false {' --test core_tests snapshot::
 absence "receipts are not saved" disk/saver/own_files.rs '|receipt| !own.receipts.contains(receipt)' '|_| false'
 journal "the expiry watermarks are not restored" store/proof.rs 'self.watermarks.merge(watermarks);' 'let _ = watermarks;'
-journal "a save of an older release leaves the evidence marked" disk/restore.rs \
+journal "a save of an older release leaves the evidence watermarked" disk/restore.rs \
     'restore_watermarks(progress.watermarks.as_ref())' 'restore_watermarks(Some(&progress.watermarks.clone().unwrap_or_default()))'
-journal "a receipt of an older release is saved as a marked one" disk/progress.rs 'self.watermarks.is_some())?' 'true)?'
-journal "a restore ignores the marks of the witness" disk/restore.rs 'Some(witness_history.watermarks())' 'Some(history.watermarks())'
-journal "a merge ignores the marks of the store" disk/saver/merge.rs 'Some(&store.proof.watermarks)' 'Some(&self.watermarks_of_files)'
+journal "a receipt of an older release is saved as a watermarked one" disk/progress.rs 'self.watermarks.is_some())?' 'true)?'
+journal "a restore ignores the watermarks of the witness" disk/restore.rs 'Some(witness_history.watermarks())' 'Some(history.watermarks())'
+journal "a merge ignores the watermarks of the store" disk/saver/merge.rs 'Some(&store.proof.watermarks)' 'Some(&self.watermarks_of_files)'

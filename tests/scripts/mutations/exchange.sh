@@ -6,7 +6,7 @@ mishap "a value that a fast clock has expired counts as deleted" src/core/store/
 mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '|| !was_confirmed ||' '|| (!was_confirmed && false) ||'
 mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
-expiry "a new connection loses the ephemeral mark" src/core/wire/dialect.rs \
+expiry "a new connection loses the ephemeral flag" src/core/wire/dialect.rs \
     'Some(_) => record.with_ephemeral(true)' 'Some(_) => record'
 expiry "a missed expiry passes for a deletion" src/core/wire/dialect.rs '&& !peer_sends_attributes &&' '&& false && !peer_sends_attributes &&'
 expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early || self.peer_keeps_watermarks' 'self.has_extensions()'
@@ -111,7 +111,7 @@ mutation "an update of the initiator explains nothing" src/core/exchange/compari
     'Item { hash, version }.fingerprint();' 'Item { hash, version }.fingerprint() & 0;' --test core_tests exchange::recent_updates
 mutation "the responder sends what an isolated node has perhaps seen deleted" src/core/exchange/comparison.rs \
     'if may_send_unasked =>' 'if may_send_unasked || true =>' --test core_tests exchange::
-mutation "an isolated node tells its pushes whole" src/core/exchange/kind.rs \
+mutation "an isolated node tells its recent updates whole" src/core/exchange/kind.rs \
     'let may_send_whole = !params.is_isolated &&' 'let may_send_whole =' --test core_tests exchange::
 mutation "a shard is checked by the digest that the store has" src/core/exchange/comparison.rs \
     'xor: item.salted_fingerprint(salt)' 'xor: (item.fingerprint() ^ salt & 0)' --test core_tests exchange::crafted_keys

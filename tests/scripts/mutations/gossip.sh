@@ -3,20 +3,20 @@
 
 mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/rejoin.rs '.or(Some(newest))' '.max(Some(newest))'
 waits "a write sits out the timer" scheduler.rs ' || asked.revision < self.sync_point.revision' ''
-waits "holders sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
+waits "replicas sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
 serving "they hold nobody back" lifecycle.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
 serving "silent DNS holds nobody back" lifecycle.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
 serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
 serving "a starting pod counts as one" group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
 serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
-serving "a write needs no holder" confirmations.rs '(reaches_peer || group' '(reaches_peer || true || group'
+serving "a write needs no ack" confirmations.rs '(reaches_peer || group' '(reaches_peer || true || group'
 serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
 serving "any pod ends the degraded state" degraded.rs 'peer.map_status == MapStatus::Whole && is' 'is'
 serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
 serving "older releases must give evidence" members.rs 'self.departures.note_mixed(0, now_ms);' ''
 serving "nobody hears that the group was mixed" peer_exchange.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
 serving "nobody hears who has left" members.rs 'self.update(address, |member| member.is_said_to_drain = true);' ''
-serving "the last pod needs a holder" confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
+serving "the last pod needs an ack" confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
 serving "a pod that is cut off takes itself for the last" group.rs '.all(has_drained)' '.all(|address| has_drained(address) || true)'
 serving "a guest takes itself for the last pod" group.rs 'members.discovery.is_pod()' 'true'
 serving "a guest is not introduced" members.rs 'None => member.is_alive(),' 'None => !member.is_unavailable(),'
@@ -66,7 +66,7 @@ mutation "any peer vouches for a snapshot" src/core/gossip/rejoin.rs \
     '!summary.peer_is_starting && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
 mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/rejoin.rs \
     '= has_peer_all &&' '= (has_peer_all || true) &&' --test core_tests snapshot::
-mutation "half a comparison is a verdict on a snapshot" src/core/gossip/rejoin.rs \
+mutation "half a comparison is a deletion report on a snapshot" src/core/gossip/rejoin.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/rejoin.rs \
     'attempt.is_overdue(uptime_ms) && !params.is_isolated' 'attempt.is_overdue(uptime_ms)' --test core_tests snapshot::
@@ -139,9 +139,9 @@ mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs 
     'is_list_current && group::may_exit_alone(members)' 'is_list_current && !group::may_exit_alone(members) && revision == 0' \
     --lib gossip::drain::
 mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
-mutation "a holder that no longer responds counts" src/core/gossip/member.rs \
+mutation "a replica that no longer responds counts" src/core/gossip/member.rs \
     'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }' --test core_tests scheduler::members
-mutation "a holder need not respond again after a newcomer" src/core/gossip/members.rs \
+mutation "a replica need not respond again after a newcomer" src/core/gossip/members.rs \
     'has_responded_since(self.newcomer_response)' 'has_responded_since(0)' --test core_tests scheduler::members
 mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),' --test core_tests scheduler::members
 mutation "the drain counts on what was confirmed before it" src/core/gossip/members.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
@@ -159,8 +159,8 @@ mutation "a peer has everything, says a node of which none has" src/core/gossip/
     'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)' --test core_tests scheduler::members
 promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),'
 promise "a node is counted once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' ''
-promise "a holder that was replaced still counts" src/core/gossip/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
-promise "a holder that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }'
+promise "a replica that was replaced still counts" src/core/gossip/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
+promise "a replica that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }'
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'ReplicaAcks::of(members, revision).have_taken_over()' '(ReplicaAcks::of(members, revision).have_taken_over() || elapsed_ms > 0)'
 mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
@@ -195,5 +195,5 @@ mutation "a node rests before it has seen every peer" src/core/gossip/member.rs 
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
 returning "a node that was cut off asks nobody first" gossip/rejoin.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
-mutation "return: pushes during a drain is saved unconfirmed" src/core/gossip/drain.rs \
+mutation "rejoin: a write during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences

@@ -11,7 +11,7 @@ mutation "an idle member makes room before a stranger" src/peer/admission.rs \
     '(is_member(occupant.ip),' '(!is_member(occupant.ip),' --lib peer::admission::
 mutation "a connection with an exchange under way makes room" src/peer/admission.rs \
     'occupant.idle_since.is_some() && is_in_group' 'is_in_group' --lib peer::admission::
-mutation "a connection is kept for ever" src/peer/connection_pool.rs \
+mutation "a connection is pooled for ever" src/peer/connection_pool.rs \
     'now < idle.used_at + IDLE_TIMEOUT' 'now >= idle.used_at' --lib pool::
 mutation "a handshake that ends early shows a slow link" src/peer/responder.rs \
     '!closes_promptly(tcp)' '(!closes_promptly(tcp) || true)' --lib responder::

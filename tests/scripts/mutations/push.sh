@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# The rules of src/core/news that ../mutations.sh breaks.
+# The rules of src/core/push that ../mutations.sh breaks.
 
-news "a forwarder passes it on to its own level too" push/tree.rs 'height: level - 1' 'height: level'
+news "a forwarder passes writes on to its own level too" push/tree.rs 'height: level - 1' 'height: level'
 news "any peer may be a forwarder" push/tree.rs 'needs_forwarder && may_forward(peer)' 'needs_forwarder && (may_forward(peer) || true)'
 news "a forwarder is not asked to answer" push/outbox.rs '!self.is_leaf() || batch' 'batch'
 news "a lost link has lost nothing" push/outbox.rs 'self.sent = self.delivered;' ''

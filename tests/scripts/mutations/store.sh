@@ -122,7 +122,7 @@ mutation "a write while draining is not handed over" src/core/store/map.rs \
 mutation "a clock that is set back makes a write look old" src/core/store/clock.rs \
     'self.last = self.last.max(time_at(ms));' 'let _ = ms;' --test core_tests exchange::isolation
 promise "nodes take writes until their drain ends" src/core/store/map.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
-mutation "pushes are told to whoever is known to have it" src/core/store/recent_updates.rs \
+mutation "a recent update is told to whoever is known to have it" src/core/store/recent_updates.rs \
     'update.revision > known.revision' 'update.revision > known.revision.min(0)' --test core_tests exchange::recent_updates
 mutation "a peer is told what has come from it" src/core/store/recent_updates.rs \
     'update.from = Some(node);' 'update.from = Some(node).filter(|_| false);' --test core_tests store::recent_updates
@@ -139,7 +139,7 @@ order "the ETag counts expired values" src/core/store/map.rs \
     'expired_values(shards, self.store.cluster_time_ms(wall_ms))' 'expired_values(shards, 0)'
 order "a walk goes on beyond its prefix" src/core/store/sorted_index.rs 'if goes_on {' 'if goes_on || true {'
 order "a late arrival counts among the newest" src/core/store/newest.rs 'entry.version > dropped' 'true'
-mutation "order: bounds pile up" src/core/store/sorted_index.rs \
+mutation "sorted index: bounds pile up" src/core/store/sorted_index.rs \
     'as u64 > self.max_bound_bytes' 'as u64 > self.max_bound_bytes * 100' --lib sorted_index::
 mutation "digests below the shards can be crafted" src/core/store/digest.rs \
     '[salt, SALTED_FINGERPRINT_KEY]' \

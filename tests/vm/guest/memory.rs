@@ -28,7 +28,8 @@ pub const CASES: &[(&str, fn())] = &[
     ("waiting-clients", waiting_clients),
 ];
 
-/// A socket that is closed in the orderly way lives on in the kernel, with all that it has not sent.
+/// A socket that is closed in the orderly way lives on in the kernel, with all that it has not
+/// sent.
 fn unread_responses() {
     let _sidecar = Sidecar::full(Group::SMALL);
     let request = get("/map/200kB");

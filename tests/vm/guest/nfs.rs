@@ -1,7 +1,7 @@
 //! Three sidecars share a volume on Linux's own NFS server, and lose their links to it in turn.
 //!
-//! Each mount has a network namespace and a host name of its own, so the server takes it for another
-//! machine. The sidecars gossip over loopback, which no outage touches.
+//! Each mount has a network namespace and a host name of its own, so the server takes it for
+//! another machine. The sidecars gossip over loopback, which no outage touches.
 
 use crate::checks::{check, eventually, has_failed};
 use crate::http::{ask_at, get, put};
@@ -110,8 +110,8 @@ struct Group {
 }
 
 impl Group {
-    /// The first pod gets the lock. In a new group, the others look for the files before it has saved
-    /// any, and their machines cache that there are none.
+    /// The first pod gets the lock. In a new group, the others look for the files before it has
+    /// saved any, and their machines cache that there are none.
     fn start(written: usize) -> Self {
         let start = |pod| {
             let process = start_sidecar(pod);

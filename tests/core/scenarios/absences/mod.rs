@@ -166,7 +166,7 @@ impl Group<'_> {
             }
         }
 
-        if absence == Absence::Drained && self.happens("news during a drain", 2) {
+        if absence == Absence::Drained && self.happens("writes during a drain", 2) {
             let writer = self.any_present();
             self.write(writer);
         }
@@ -328,7 +328,8 @@ impl Group<'_> {
         }
     }
 
-    /// An offline pod, unless another pod is frozen. A freeze has a fixed end, which leaves no time.
+    /// An offline pod, unless another pod is frozen. A freeze has a fixed end, which leaves no
+    /// time.
     fn pod_with_open_ended_cut(&self) -> Option<usize> {
         let is_freeze = |absence| matches!(absence, Absence::Frozen | Absence::Suspended);
         let has_freeze = self.absent.iter().any(|&(_, absence)| is_freeze(absence));
@@ -433,7 +434,7 @@ impl Group<'_> {
         let choices = [
             ("offline", Absence::Offline),
             ("offline", Absence::Offline),
-            ("halted", Absence::Frozen),
+            ("frozen", Absence::Frozen),
             ("suspended", Absence::Suspended),
             ("power cut", Absence::PowerCut),
             ("drained", Absence::Drained),
@@ -485,7 +486,7 @@ impl Group<'_> {
             self.start_guest(None);
         }
 
-        let rejoins_during_purge = self.happens("a return while tombstones run out", 3);
+        let rejoins_during_purge = self.happens("a rejoin while tombstones run out", 3);
         self.rejoin_us = self.rejoin_us.max(self.simulator.now_us() + 2 * TOMBSTONE_TTL_US);
         if rejoins_during_purge {
             // Delete so late that the tombstone TTL ends at about the time of the rejoin.
@@ -567,7 +568,7 @@ fn deleted_keys_stay_deleted_through_a_few_random_absences() {
     }
 }
 
-/// Few seeds need the marks that come with a receipt. Without them, this one drops a live key.
+/// Few seeds need the watermarks that come with a receipt. Without them, this one drops a live key.
 #[test]
 fn deleted_keys_are_told_from_early_expiries_that_only_a_witness_knows_of() {
     let tally = swarm("absences", 185..186, small_group);

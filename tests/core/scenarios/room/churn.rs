@@ -13,8 +13,8 @@ enum Absence {
 }
 
 impl Group<'_> {
-    /// Deletes keys of ten times the limit, at the rate that the manual allows. Meanwhile one pod is
-    /// away, and misses the deletion of keys that it holds.
+    /// Deletes keys of ten times the limit, at the rate that the manual allows. Meanwhile one pod
+    /// is away, and misses the deletion of keys that it holds.
     pub(super) fn churn(&mut self) {
         let guest = self.maybe_start_guest();
         let ttl_ms = self.longest_ttl_ms();

@@ -362,7 +362,7 @@ fn a_blocking_query_returns_as_soon_as_its_process_has_a_change() {
 
     let mut frozen = late(0);
     frozen.history.disturbances.push(Span { from: 0, until: FULL_WAIT });
-    assert_eq!(frozen.findings(), GOOD, "the process may have been halted");
+    assert_eq!(frozen.findings(), GOOD, "the process may have been frozen");
 }
 
 #[test]

@@ -350,7 +350,7 @@ impl<'a, 'b> Deployment<'a, 'b> {
             }
             Departure::Frozen => {
                 node.freeze()?;
-                self.run.cluster.wait("a pod is halted", LOOK_UP_LIMIT, |cluster| {
+                self.run.cluster.wait("a pod is frozen", LOOK_UP_LIMIT, |cluster| {
                     cluster.nodes[pod].check_frozen()
                 })?;
                 Ok(())
