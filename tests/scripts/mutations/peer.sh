@@ -2,9 +2,9 @@
 # The rules of src/peer that ../mutations.sh breaks.
 
 mutation "an exchange goes on after a freeze" src/peer/socket.rs \
-    'checked.map_err(io::Error::other)' 'checked.or(Ok(Fresh::IN_A_TEST))' --test node_tests peer_port::freeze_detector
+    'checked.map_err(io::Error::other)' 'checked.or(Ok(Fresh::IN_A_TEST))' --test node_tests peer_port::freezes
 mutation "calls that queued up during a freeze are served" src/peer/responder.rs \
-    'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::freeze_detector
+    'MAX_BACKLOG: usize = 4096' 'MAX_BACKLOG: usize = 0' --test node_tests peer_port::freezes
 mutation "strangers take all slots" src/peer/admission.rs \
     'self.max_slots / 2' 'self.max_slots' --lib peer::admission::
 mutation "an idle member makes room before a stranger" src/peer/admission.rs \
