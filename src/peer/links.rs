@@ -63,7 +63,7 @@ impl Links {
 
     /// Sends the local writes, unless they come so fast that they had better travel together.
     pub fn send_writes(&self) {
-        self.node.note_push();
+        self.node.note_map_changed();
         if self.is_left_to_gossip.load(Relaxed) {
             return;
         }
@@ -154,8 +154,8 @@ impl Links {
         if state.gossip.holds_writes() {
             self.is_left_to_gossip.store(true, Relaxed);
         }
-        if effects.needs_push_event {
-            node.has_sent_push_event.store(false, Relaxed);
+        if effects.needs_change_event {
+            node.has_sent_change_event.store(false, Relaxed);
         }
         if effects.are_look_ups_due {
             node.look_up_rescheduled.notify_all();
@@ -215,7 +215,7 @@ impl LinkState {
         }
 
         // The new loop has to be run, and to be told of the next write.
-        node.has_sent_push_event.store(false, Relaxed);
+        node.has_sent_change_event.store(false, Relaxed);
         node.send_event(Event::Changed);
 
         Self {

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 #[derive(Debug)]
 pub enum Event {
     /// The map has changed, by a write or by a pushed record. Further changes need no event until
-    /// [`Effects::needs_push_event`](super::Effects::needs_push_event) says so.
-    Push,
+    /// [`Effects::needs_change_event`](super::Effects::needs_change_event) says so.
+    MapChanged,
     /// Only wakes the scheduler, since one of its inputs has changed: the members, who waits for
     /// them, or the outbox.
     Changed,
@@ -32,7 +32,7 @@ impl Event {
         } else if summary.has_missed_push {
             Some(Self::MissedPush)
         } else {
-            Some(Self::Push)
+            Some(Self::MapChanged)
         };
         let repair = match summary.height_to_repair {
             0 => None,
@@ -49,12 +49,12 @@ pub enum Outcome {
     /// Each side has everything that the other had.
     Complete {
         /// Whether the peer lacked anything that we had.
-        was_push: bool,
+        moved_records: bool,
     },
     /// The exchange succeeded, but there was more to move than fits into one.
     Incomplete {
         /// Whether any record moved, in either direction.
-        was_push: bool,
+        moved_records: bool,
     },
     /// The peer is at its connection limit.
     Busy,
@@ -68,10 +68,10 @@ impl Outcome {
     /// The outcome of an exchange that did not fail.
     pub fn of(summary: &Summary) -> Self {
         match summary.peer {
-            Some(_) if summary.is_complete() => Self::Complete { was_push: summary.given > 0 },
+            Some(_) if summary.is_complete() => Self::Complete { moved_records: summary.given > 0 },
             // Retrying at once would not make room in a full store.
-            Some(_) if summary.is_either_side_full => Self::Complete { was_push: false },
-            _ => Self::Incomplete { was_push: summary.given + summary.taken > 0 },
+            Some(_) if summary.is_either_side_full => Self::Complete { moved_records: false },
+            _ => Self::Incomplete { moved_records: summary.given + summary.taken > 0 },
         }
     }
 
@@ -81,6 +81,6 @@ impl Outcome {
 
     /// Whether the exchange did not complete, or found something that the peer lacked.
     pub(super) fn is_eventful(self) -> bool {
-        self != Self::Complete { was_push: false }
+        self != Self::Complete { moved_records: false }
     }
 }

@@ -98,9 +98,9 @@ pub struct Effects {
     pub have_members_changed: bool,
     /// Whether a look-up was brought forward, so that the resolvers must be woken.
     pub are_look_ups_due: bool,
-    /// Whether a round has dealt with the last [`Event::Push`], so that the next change of the map
+    /// Whether a round has dealt with the last [`Event::MapChanged`], so that the next change of the map
     /// has to send another.
-    pub needs_push_event: bool,
+    pub needs_change_event: bool,
     /// When the loop has to run again, at the latest.
     next_run_ms: u64,
 }
@@ -346,14 +346,14 @@ impl GossipLoop {
 
     fn choose_calls(&mut self, state: &mut GossipState, effects: &mut Effects, now_ms: u64) {
         let GossipState { members, lifecycle, .. } = state;
-        let knew_of_push = self.scheduler.knows_of_push();
+        let knew_of_change = self.scheduler.knows_of_change();
         let scheduled_ms = loop {
             match self.scheduler.step(members, &mut self.outbox, now_ms) {
                 Action::Exchange { peer, kind } => effects.calls.push(Call { peer, kind }),
                 Action::WaitUntil(time_ms) => break time_ms,
             }
         };
-        effects.needs_push_event = knew_of_push && !self.scheduler.knows_of_push();
+        effects.needs_change_event = knew_of_change && !self.scheduler.knows_of_change();
         effects.are_look_ups_due = members.discovery.take_rescheduled();
 
         let ready_ms = lifecycle.ready_in_ms(members, now_ms).map(|left_ms| now_ms + left_ms);
@@ -390,7 +390,7 @@ impl Effects {
             has_degraded_changed: false,
             have_members_changed: false,
             are_look_ups_due: false,
-            needs_push_event: false,
+            needs_change_event: false,
             next_run_ms,
         }
     }

@@ -57,7 +57,7 @@ pub(super) struct Rounds {
     /// Counts the calls of `route_along_ring`, to tell when it is the cycle's turn.
     ring_rounds: u32,
     /// Whether the map has changed since the last round began.
-    has_pending_push: bool,
+    has_map_changed: bool,
     /// Whether no exchange has failed, or found anything to repair, since the last round began.
     is_in_order: bool,
 }
@@ -82,7 +82,7 @@ impl Rounds {
             tries_left: 0,
             cycle: Vec::new(),
             ring_rounds: 0,
-            has_pending_push: false,
+            has_map_changed: false,
             is_in_order: false,
         }
     }
@@ -160,8 +160,8 @@ impl Rounds {
     /// Decides whether the node rests, and whom the round contacts first. Returns the time until
     /// the next round.
     fn plan(&mut self, members: &Members, now_ms: u64) -> u64 {
-        let pushes_flow_smoothly = self.has_pending_push && self.is_in_order;
-        self.has_pending_push = false;
+        let pushes_flow_smoothly = self.has_map_changed && self.is_in_order;
+        self.has_map_changed = false;
         self.is_in_order = true;
         if pushes_flow_smoothly && members.all().len() > MAX_DIRECT_PEERS {
             self.route_along_ring(members);
@@ -254,12 +254,12 @@ impl Rounds {
         self.tries_left = 0;
     }
 
-    pub fn has_pending_push(&self) -> bool {
-        self.has_pending_push
+    pub fn has_map_changed(&self) -> bool {
+        self.has_map_changed
     }
 
-    pub fn note_push(&mut self, now_ms: u64) {
-        self.has_pending_push = true;
+    pub fn note_map_changed(&mut self, now_ms: u64) {
+        self.has_map_changed = true;
         self.end_rest(now_ms);
     }
 

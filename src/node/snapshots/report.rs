@@ -90,7 +90,7 @@ impl<'a> Reporter<'a> {
         let current = self.path(CURRENT);
         match notice {
             Notice::Merged(name) => {
-                self.node.note_push();
+                self.node.note_map_changed();
                 if let Some(suppressed_note) = self.merges.admit_line() {
                     let path = self.path(name);
                     log::info!("merged changes that this pod lacked from {path}{suppressed_note}");

@@ -152,7 +152,10 @@ fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_e
 
         assert_eq!((outcome.initiator.purged, outcome.initiator.sent), (10, 0));
         assert!(!outcome.initiator.is_complete() && !outcome.initiator.is_confirmed_by_peer);
-        assert!(matches!(Outcome::of(&outcome.initiator), Outcome::Complete { was_push: false }));
+        assert!(matches!(
+            Outcome::of(&outcome.initiator),
+            Outcome::Complete { moved_records: false }
+        ));
 
         assert_eq!(outcome.responder.refused, 0);
         assert_eq!(contents(&full), has);

@@ -26,16 +26,16 @@ const HOUR_MS: u64 = 3_600_000;
 const OWN: u32 = 0;
 
 /// An exchange with a peer that had everything already.
-const KNEW_IT: Outcome = Outcome::Complete { was_push: false };
+const KNEW_IT: Outcome = Outcome::Complete { moved_records: false };
 
 /// An exchange from which the peer learned something.
-const LEARNED_IT: Outcome = Outcome::Complete { was_push: true };
+const LEARNED_IT: Outcome = Outcome::Complete { moved_records: true };
 
 /// An exchange that moved as much as fits, and left more to move.
-const MOVED_SOME: Outcome = Outcome::Incomplete { was_push: true };
+const MOVED_SOME: Outcome = Outcome::Incomplete { moved_records: true };
 
 /// An exchange with a peer that merely said that it has more.
-const MOVED_NOTHING: Outcome = Outcome::Incomplete { was_push: false };
+const MOVED_NOTHING: Outcome = Outcome::Incomplete { moved_records: false };
 
 /// A call, and when it was made.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

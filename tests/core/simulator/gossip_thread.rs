@@ -54,16 +54,16 @@ impl Simulator {
         if !self.with_loop(node, |gossip, _| gossip.holds_writes()) {
             self.run_for_request(node, |gossip, host| gossip.send_writes(host));
         }
-        self.note_push(node);
+        self.note_map_changed(node);
     }
 
     /// Tells the gossip thread, once per round, that the map has changed.
-    pub(super) fn note_push(&mut self, node: usize) {
-        if std::mem::replace(&mut self.nodes[node].has_sent_push_notice, true) {
+    pub(super) fn note_map_changed(&mut self, node: usize) {
+        if std::mem::replace(&mut self.nodes[node].has_sent_change_notice, true) {
             return;
         }
 
-        self.nodes[node].inbox.push(Notice::Push);
+        self.nodes[node].inbox.push(Notice::MapChanged);
         if self.with_loop(node, |gossip, _| gossip.is_resting()) {
             self.run_gossip(node);
         }
@@ -112,8 +112,8 @@ impl Simulator {
 
     fn carry_out(&mut self, node: usize, effects: Effects) {
         self.check_readiness(node, effects.ready);
-        if effects.needs_push_event {
-            self.nodes[node].has_sent_push_notice = false;
+        if effects.needs_change_event {
+            self.nodes[node].has_sent_change_notice = false;
         }
         if effects.are_look_ups_due {
             self.schedule_look_up(node);

@@ -205,7 +205,7 @@ impl Simulator {
         if has_to_pass_on {
             self.run_beside_gossip(node, |gossip, host| gossip.pass_on(host));
         }
-        self.note_push(node);
+        self.note_map_changed(node);
     }
 
     /// Merges the records and answers the sender. Returns whether any are to be passed on.

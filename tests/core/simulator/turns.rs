@@ -112,7 +112,7 @@ impl Simulator {
         self.forward_notices(node, summary);
 
         let inbox = &self.nodes[node].inbox;
-        let has_urgent_notice = inbox.iter().any(|notice| !matches!(notice, Notice::Push));
+        let has_urgent_notice = inbox.iter().any(|notice| !matches!(notice, Notice::MapChanged));
         if has_learned_address || concerns_scheduler || has_urgent_notice {
             self.run_gossip(node);
         }

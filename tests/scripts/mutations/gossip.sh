@@ -177,7 +177,7 @@ mutation "what a busy peer has left is forgotten until the next round" src/core/
 mutation "a peer that always has more is asked for ever" src/core/gossip/scheduler.rs \
     'member.futile_calls <= MAX_FUTILE_CALLS' 'true' --test core_tests scheduler::pacing
 mutation "a large map is fetched by rounds" src/core/gossip/scheduler.rs \
-    'if was_push { 0 }' 'if was_push && false { 0 }' --test core_tests scheduler::pacing
+    'if moved_records { 0 }' 'if moved_records && false { 0 }' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
     'Event::Refused(_) => members.discovery.hurry(now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
 mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
@@ -189,7 +189,7 @@ mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \
     'ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'ttl_ms' --test core_tests scenarios::rest
 news "a slow forwarder stays" gossip/member.rs ' && !self.is_slow' ''
-news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_pending_push && self.is_in_order' 'self.has_pending_push && self.is_in_order && false'
+news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_map_changed && self.is_in_order' 'self.has_map_changed && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
