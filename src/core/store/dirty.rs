@@ -365,7 +365,7 @@ impl DirtySet {
 
     /// Takes one step of the walk: visits dirty entries of one shard and marks them as flushing,
     /// until `visit` returns false. Returns whether another step is needed.
-    pub(super) fn take(
+    pub(super) fn flush(
         &mut self,
         shards: &mut Shards,
         cursor: &mut DirtyCursor,
@@ -384,7 +384,7 @@ impl DirtySet {
             cursor.entered.push(shard);
 
             // The entries of an earlier flush are on the disk by now, or dirty again.
-            shards.taken(shard).for_each(|entry| entry.set_flushing(false));
+            shards.flushing(shard).for_each(|entry| entry.set_flushing(false));
         }
 
         let within = cursor.within.get_or_insert_default();
@@ -412,7 +412,7 @@ impl DirtySet {
 
         // The walk may have ended in the middle of this shard.
         self.dirty_shards[shard] = true;
-        for entry in shards.taken(shard) {
+        for entry in shards.flushing(shard) {
             self.set_dirty_bit(shard, entry, true);
         }
         true

@@ -148,7 +148,7 @@ impl Shards {
     }
 
     /// A shard's flushing entries: those that the last save picked up.
-    pub fn taken(&mut self, shard: usize) -> impl Iterator<Item = &mut Entry> {
+    pub fn flushing(&mut self, shard: usize) -> impl Iterator<Item = &mut Entry> {
         self.entries_mut(shard).filter(|entry| entry.is_flushing())
     }
 

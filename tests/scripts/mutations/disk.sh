@@ -20,7 +20,7 @@ journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = tr
 journal "expired values are replayed" disk/restore.rs '(progress.purged_until_ms,' '(progress.purged_until_ms.min(0),'
 journal "another's snapshot goes unnoticed" disk/saver/own_files.rs 'if !self.pair.is_unchanged(volume) {' 'if false {'
 journal "a failed append forgets its entries" disk/saver/own_files.rs 'host.abort_flush(save.cursor);' ''
-journal "a failed snapshot forgets its entries" disk/saver/writer.rs 'self.host.abort_flush(taken);' 'drop(taken);'
+journal "a failed snapshot forgets its entries" disk/saver/writer.rs 'self.host.abort_flush(flushing);' 'drop(flushing);'
 journal "it takes the room of a growing map" disk/saver/writer.rs '.max(files.bytes() + self.changed_bytes)' ''
 journal "a stray one is given up" disk/file_pair.rs 'if self.stray == Some(Stray::Next) {' 'if false {'
 journal "damage passes for a torn write" disk/journal.rs 'if has_gap || hides_batch ||' 'if hides_batch ||'

@@ -83,7 +83,7 @@ impl Follower {
             self.exit_began_ms.get_or_insert(now_ms);
         }
 
-        let mut flushing = self.flushing.take().unwrap_or_else(|| host.take_all());
+        let mut flushing = self.flushing.take().unwrap_or_else(|| host.flush_all());
         let mut is_saved = is_all_flushed(&mut flushing, host);
         for name in PLACES {
             if is_saved && !is_deferred_write_due(now_ms, host) {

@@ -27,7 +27,7 @@ impl dyn SaverHost + '_ {
     }
 
     /// Turns every dirty entry into a flushing one. The store is locked for one shard at a time.
-    pub(super) fn take_all(&mut self) -> DirtyCursor {
+    pub(super) fn flush_all(&mut self) -> DirtyCursor {
         let mut flushing = self.ask(|store, _| store.begin_saving());
         while self.ask(|store, _| store.flush_dirty(&mut flushing, &mut |_| true)) {}
         flushing

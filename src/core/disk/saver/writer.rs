@@ -130,8 +130,8 @@ impl<'a> FileWriter<'a> {
     /// old files and the dirty bits are as before.
     fn rewrite(&mut self, place: SavePlace, pace: RewritePace) -> io::Result<()> {
         // The snapshot begins after this, so it will hold all entries that are dirty now.
-        let taken = match pace {
-            RewritePace::InOneGo => self.host.take_all(),
+        let flushing = match pace {
+            RewritePace::InOneGo => self.host.flush_all(),
             RewritePace::InBackground => {
                 self.append(None)?;
                 DirtyCursor::default()
@@ -145,7 +145,7 @@ impl<'a> FileWriter<'a> {
         let temporary = format!(".tmp-{node:08x}");
         let written = self.write_snapshot(&temporary, place, pace);
         let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
-            self.host.abort_flush(taken);
+            self.host.abort_flush(flushing);
         })?;
 
         // The old files lack what only the new snapshot has, so nothing may be appended to them.

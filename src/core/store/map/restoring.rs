@@ -60,7 +60,7 @@ impl Store {
     /// Purges the entries that [`Store::mark_deleted`] has marked.
     pub(crate) fn purge_marked(&mut self) {
         for shard in 0..SHARDS {
-            let marked = self.shards.taken(shard);
+            let marked = self.shards.flushing(shard);
             let keys: Vec<String> = marked.map(|entry| entry.key().to_owned()).collect();
             for key in keys {
                 self.purge(&key);
@@ -71,7 +71,7 @@ impl Store {
     /// Undoes [`Store::mark_deleted`].
     pub(crate) fn unmark_deleted(&mut self) {
         for shard in 0..SHARDS {
-            self.shards.taken(shard).for_each(|entry| entry.set_flushing(false));
+            self.shards.flushing(shard).for_each(|entry| entry.set_flushing(false));
         }
     }
 
