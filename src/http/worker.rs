@@ -34,7 +34,7 @@ const MAX_ACCEPTED_AT_ONCE: usize = 64;
 const ROOM_INTERVAL: Duration = Duration::from_millis(20);
 
 /// For how long a worker begins long work before it looks for short work again.
-const TIME_SLICE: Duration = Duration::from_millis(1);
+const LONG_WORK_BUDGET: Duration = Duration::from_millis(1);
 
 pub struct Worker {
     index: usize,
@@ -93,7 +93,7 @@ impl Worker {
     pub fn run_once(&mut self) {
         self.wait_for_events();
         let now = Instant::now();
-        let slice_ends = now + TIME_SLICE;
+        let slice_ends = now + LONG_WORK_BUDGET;
 
         self.fire_timers(now);
         self.run_runnable(slice_ends);
@@ -185,7 +185,7 @@ impl Worker {
         self.runnable.clear();
     }
 
-    /// Lets the sessions that have waited longest do long work, for one [`TIME_SLICE`] in all.
+    /// Lets the sessions that have waited longest do long work, for one [`LONG_WORK_BUDGET`] in all.
     fn run_backlog(&mut self) {
         if self.backlog.is_empty() {
             return;
@@ -195,7 +195,7 @@ impl Worker {
         for _ in 0..self.backlog.len() {
             let Some(token) = self.backlog.pop_front() else { return };
             self.run_session(token, TimeSlice::Long);
-            if slice_began.elapsed() >= TIME_SLICE {
+            if slice_began.elapsed() >= LONG_WORK_BUDGET {
                 return;
             }
         }

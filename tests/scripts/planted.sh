@@ -39,7 +39,7 @@ scenario() { rule "$2" "${@:4}" "$3" "faults --seed 1 $1"; }
 changed() { rule "$1" "${@:4}" "^not ok - .*$3" "released ${2@Q}"; }
 
 scenario stranded "a node exits before others have its writes" '^   FAILED: Lost:' src/core/gossip/drain.rs \
-    'ReplicaAcks::of(members, revision).have_taken_over()' '(ReplicaAcks::of(members, revision).have_taken_over() || true)'
+    'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || true)'
 scenario stranded "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
     'if node.is_replicated(replication) {' 'if node.is_replicated(replication) || true {'
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \

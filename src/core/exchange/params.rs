@@ -41,7 +41,7 @@ pub struct ExchangeParams {
     /// A responder trusts nobody, whatever this says.
     pub trust: ResponderTrust,
     /// Whether the responder had the map at our last call.
-    pub is_calling_map_holder: bool,
+    pub responder_had_map: bool,
     /// Whether every listed pod that stays, except the responder, was full at our last call.
     pub are_other_pods_full: bool,
     /// Whether a pod other than the responder holds entries for which we have no room.
@@ -59,7 +59,7 @@ impl ExchangeParams {
     /// Whether the store has to stay empty, since a store that has changed cannot take up the files
     /// any more. Only the whole map is worth that.
     pub(super) fn keeps_room_for_files(&self) -> bool {
-        self.map_status == MapStatus::Unread && !self.is_calling_map_holder
+        self.map_status == MapStatus::Unread && !self.responder_had_map
     }
 
     /// Whether the entry is a value from before our isolation, which must not spread yet.

@@ -130,7 +130,7 @@ impl<'a> ReplicaAcks<'a> {
 
     /// Whether enough nodes hold the revision for us to exit: two, or else all that stay and have
     /// room. At least one such node is needed, even if all members are draining too.
-    pub fn have_taken_over(&self) -> bool {
+    pub fn suffice_for_drain(&self) -> bool {
         let needs_no_more = |member: &Member| {
             let has_vanished = !member.is_listed && member.is_suspect();
             member.is_draining()

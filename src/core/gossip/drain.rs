@@ -90,7 +90,7 @@ impl Drain {
     /// once peers hold what it had when the drain began, or halfway through the timeout.
     pub fn poll(&self, store: &mut Store, members: &Members, uptime_ms: u64) -> DrainPhase {
         let peers_hold_initial_writes =
-            ReplicaAcks::of(members, self.initial_revision).have_taken_over();
+            ReplicaAcks::of(members, self.initial_revision).suffice_for_drain();
         if peers_hold_initial_writes {
             store.close_to_peers();
         }
@@ -126,7 +126,7 @@ impl Drain {
             None
         } else if revision == 0 {
             Some(Exit::NothingToHandOver)
-        } else if ReplicaAcks::of(members, revision).have_taken_over() {
+        } else if ReplicaAcks::of(members, revision).suffice_for_drain() {
             Some(Exit::HandedOver)
         } else if is_list_current && group::may_exit_alone(members) && !awaits_successor {
             Some(Exit::Alone)

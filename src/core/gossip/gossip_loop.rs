@@ -138,7 +138,7 @@ impl GossipLoop {
     /// batched them already if that was needed.
     pub fn pass_on(&mut self, host: &mut impl GossipHost) -> Effects {
         let now_ms = host.uptime_ms();
-        let peers = host.with_store(|store| self.outbox.poll_peers_to_push_to(store, now_ms));
+        let peers = host.with_store(|store| self.outbox.poll_due_peers(store, now_ms));
 
         self.send_to_each(host, peers);
         self.effects_after_sending(host)
@@ -161,7 +161,7 @@ impl GossipLoop {
         let now_ms = host.uptime_ms();
         let peers = host.with_store(|store| {
             let is_due = self.batching.poll_send(store.recent_updates.end(), now_ms);
-            is_due.then(|| self.outbox.poll_peers_to_push_to(store, now_ms))
+            is_due.then(|| self.outbox.poll_due_peers(store, now_ms))
         });
 
         if let Some(peers) = peers {

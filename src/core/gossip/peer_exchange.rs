@@ -41,8 +41,7 @@ pub(super) fn complete_params(
     let mut other_pods = members.listed().filter(|pod| pod.address != peer);
     ExchangeParams {
         trust,
-        is_calling_map_holder: process
-            .is_some_and(|process| process.map_status == MapStatus::Whole),
+        responder_had_map: process.is_some_and(|process| process.map_status == MapStatus::Whole),
         are_other_pods_full: other_pods.all(|pod| pod.is_full() || pod.is_draining()),
         lacks_entries_of_others: members.with_excess().any(|other| other != peer),
         silent_peers: nameable.take(MAX_SILENT_ADDRESSES).map(|address| address.ip()).collect(),

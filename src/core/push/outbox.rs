@@ -43,7 +43,7 @@ const MAX_FUTILE_EXCHANGES: u8 = 2 * EXCHANGES_FOR_LINK;
 pub struct Outbox {
     /// One for each branch of the tree, the highest level first.
     cursors: Vec<Cursor>,
-    /// The end of the list of updates, as of the last [`Outbox::poll_peers_to_push_to`].
+    /// The end of the list of updates, as of the last [`Outbox::poll_due_peers`].
     end: u64,
     is_enabled: bool,
 }
@@ -119,7 +119,7 @@ impl Default for Outbox {
 // Sending on links.
 impl Outbox {
     /// Brings the cursors up to date with the store, and returns the peers that are due a batch.
-    pub fn poll_peers_to_push_to(&mut self, store: &Store, now_ms: u64) -> Vec<SocketAddr> {
+    pub fn poll_due_peers(&mut self, store: &Store, now_ms: u64) -> Vec<SocketAddr> {
         self.end = store.recent_updates.end();
 
         let mut peers = Vec::new();
@@ -343,7 +343,7 @@ impl Cursor {
     /// Moves to the next update that is meant for this peer, or else to the end of the list.
     fn skip_to_next_push(&mut self, store: &Store) {
         let updates = &store.recent_updates;
-        if updates.has_dropped_push_since(self.sent) {
+        if updates.has_dropped_pushes_since(self.sent) {
             self.ask_for_repair();
             self.skip_to(updates.end());
         }
@@ -356,7 +356,7 @@ impl Cursor {
 
     fn write_batch(&mut self, store: &Store, now_ms: u64, out: &mut Batch) {
         let updates = &store.recent_updates;
-        if updates.has_dropped_push_since(self.sent) {
+        if updates.has_dropped_pushes_since(self.sent) {
             self.ask_for_repair();
         }
 

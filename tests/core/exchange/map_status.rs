@@ -59,7 +59,7 @@ fn a_node_with_unread_files_takes_records_only_in_a_call_to_a_peer_that_has_the_
     assert_eq!((calling.responder.sent, calling.initiator.has_caught_up), (0, false));
     assert_eq!(ours.revision(), 0);
 
-    let convinced = ExchangeParams { is_calling_map_holder: true, ..unread };
+    let convinced = ExchangeParams { responder_had_map: true, ..unread };
     let fetching = exchange_as((&mut ours, convinced), (&mut theirs, member()), WALL_MS);
     assert!(fetching.initiator.has_caught_up && ours.root() == theirs.root());
 }

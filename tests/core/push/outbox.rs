@@ -38,7 +38,7 @@ impl Sender {
     }
 
     fn peers_to_push_to(&mut self) -> Vec<SocketAddr> {
-        self.outbox.poll_peers_to_push_to(&self.store, self.now_ms)
+        self.outbox.poll_due_peers(&self.store, self.now_ms)
     }
 
     /// The messages of the next batch. A record is shown by its key.

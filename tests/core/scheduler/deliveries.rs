@@ -55,7 +55,7 @@ impl Writer {
         let now_ms = self.pod.now_ms;
         let outbox = &mut self.pod.outbox;
 
-        for peer in outbox.poll_peers_to_push_to(&self.store, now_ms) {
+        for peer in outbox.poll_due_peers(&self.store, now_ms) {
             if self.links.contains(&to_number(peer)) {
                 outbox.write_batch(peer, &self.store, now_ms, &mut Batch::default());
             } else {
@@ -236,7 +236,7 @@ fn a_leaf_that_has_failed_is_tried_after_its_back_off_three_times_in_all() {
         writer.pod.fails(1);
     }
 
-    assert!(writer.pod.outbox.poll_peers_to_push_to(&writer.store, 3_001).is_empty());
+    assert!(writer.pod.outbox.poll_due_peers(&writer.store, 3_001).is_empty());
 }
 
 #[test]

@@ -177,7 +177,7 @@ fn whoever_confirmed_before_a_newcomer_has_to_respond_once_more() {
 #[test]
 fn a_drain_needs_two_replicas_that_stay() {
     let mut members = listing(&[1, 2, 3, 4]);
-    assert!(!ReplicaAcks::of(&members, 0).have_taken_over(), "nobody is known yet");
+    assert!(!ReplicaAcks::of(&members, 0).suffice_for_drain(), "nobody is known yet");
 
     for (address, summary, is_enough) in [
         (1, draining(7, 5), false),
@@ -189,14 +189,14 @@ fn a_drain_needs_two_replicas_that_stay() {
     ] {
         call(&mut members, address, summary);
         assert_eq!(
-            ReplicaAcks::of(&members, 5).have_taken_over(),
+            ReplicaAcks::of(&members, 5).suffice_for_drain(),
             is_enough,
             "{address} {summary:?}"
         );
     }
 
     fail(&mut members, 4);
-    assert!(!ReplicaAcks::of(&members, 5).have_taken_over(), "it is gone again");
+    assert!(!ReplicaAcks::of(&members, 5).suffice_for_drain(), "it is gone again");
 }
 
 #[test]
@@ -208,54 +208,55 @@ fn a_full_member_needs_no_more_than_what_fits() {
         ..confirming(7, revision)
     };
     let mut members = after_calls(listing(&[1, 2]), &[(1, full(5))]);
-    assert!(!ReplicaAcks::of(&members, 5).have_taken_over(), "one at least must hold everything");
+    assert!(!ReplicaAcks::of(&members, 5).suffice_for_drain(), "one at least must hold everything");
 
     members = after_calls(members, &[(1, full(5)), (2, confirming(8, 6))]);
-    assert!(ReplicaAcks::of(&members, 5).have_taken_over());
-    assert!(!ReplicaAcks::of(&members, 6).have_taken_over());
+    assert!(ReplicaAcks::of(&members, 5).suffice_for_drain());
+    assert!(!ReplicaAcks::of(&members, 6).suffice_for_drain());
 
     members.drain();
     call(&mut members, 2, confirming(8, 6));
-    assert!(!ReplicaAcks::of(&members, 5).have_taken_over(), "it may have room by now");
+    assert!(!ReplicaAcks::of(&members, 5).suffice_for_drain(), "it may have room by now");
 }
 
 #[test]
 fn where_fewer_than_two_nodes_stay_a_drain_needs_all_of_them() {
     let one = after_calls(listing(&[1]), &[(1, confirming(7, 5))]);
     assert!(
-        ReplicaAcks::of(&one, 5).have_taken_over() && !ReplicaAcks::of(&one, 6).have_taken_over()
+        ReplicaAcks::of(&one, 5).suffice_for_drain()
+            && !ReplicaAcks::of(&one, 6).suffice_for_drain()
     );
 
     let two_addresses = after_calls(listing(&[1, 2]), &[(1, confirming(7, 5))]);
-    assert!(!ReplicaAcks::of(&two_addresses, 5).have_taken_over(), "2 may be another node");
+    assert!(!ReplicaAcks::of(&two_addresses, 5).suffice_for_drain(), "2 may be another node");
 
     let one_node = after_calls(two_addresses, &[(2, confirming(7, 5))]);
-    assert!(ReplicaAcks::of(&one_node, 5).have_taken_over());
+    assert!(ReplicaAcks::of(&one_node, 5).suffice_for_drain());
 
     let mut one_leaves =
         after_calls(listing(&[1, 2]), &[(1, confirming(7, 5)), (2, draining(8, 5))]);
-    assert!(ReplicaAcks::of(&one_leaves, 5).have_taken_over());
+    assert!(ReplicaAcks::of(&one_leaves, 5).suffice_for_drain());
 
     fail(&mut one_leaves, 2);
-    assert!(ReplicaAcks::of(&one_leaves, 5).have_taken_over(), "it has left, as it said");
+    assert!(ReplicaAcks::of(&one_leaves, 5).suffice_for_drain(), "it has left, as it said");
 }
 
 #[test]
 fn nodes_that_all_drain_do_not_take_over_from_each_other() {
     let mut members = after_calls(listing(&[1, 2]), &[(1, draining(7, 5)), (2, draining(8, 5))]);
     assert!(
-        !ReplicaAcks::of(&members, 0).have_taken_over()
-            && !ReplicaAcks::of(&members, 5).have_taken_over()
+        !ReplicaAcks::of(&members, 0).suffice_for_drain()
+            && !ReplicaAcks::of(&members, 5).suffice_for_drain()
     );
     assert_eq!(ReplicaAcks::of(&members, 5).unconfirmed(), 5);
 
     members.set_listed(&[], 0);
-    assert!(!ReplicaAcks::of(&members, 0).have_taken_over(), "nobody is left");
+    assert!(!ReplicaAcks::of(&members, 0).suffice_for_drain(), "nobody is left");
     assert!(!group::may_exit_alone(&members));
 
     members.set_listed(&to_addresses(&[3]), 0);
     call(&mut members, 3, confirming(9, 5));
-    assert!(ReplicaAcks::of(&members, 5).have_taken_over(), "a node that replaces them");
+    assert!(ReplicaAcks::of(&members, 5).suffice_for_drain(), "a node that replaces them");
 }
 
 #[test]

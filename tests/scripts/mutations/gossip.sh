@@ -126,7 +126,7 @@ mutation "a node that starts says that a key is absent" src/core/gossip/lifecycl
 mutation "a node that drains contacts only those that respond" src/core/gossip/scheduler.rs \
     'members.end_back_offs(now_ms);' '' --test core_tests scheduler::waiting
 mutation "a node exits before others have everything" src/core/gossip/drain.rs \
-    'ReplicaAcks::of(members, revision).have_taken_over()' '(ReplicaAcks::of(members, revision).have_taken_over() || elapsed_ms > 0)' --lib gossip::drain::
+    'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || elapsed_ms > 0)' --lib gossip::drain::
 mutation "writes are taken until the drain ends" src/core/gossip/drain.rs \
     '>= self.timeout_ms / 2' '>= self.timeout_ms' --lib gossip::drain::
 mutation "clients that go on writing keep a drain from ending" src/core/gossip/drain.rs \
@@ -162,7 +162,7 @@ promise "a node is counted once for each of its addresses" src/core/gossip/confi
 promise "a replica that was replaced still counts" src/core/gossip/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
 promise "a replica that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }'
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
-    'ReplicaAcks::of(members, revision).have_taken_over()' '(ReplicaAcks::of(members, revision).have_taken_over() || elapsed_ms > 0)'
+    'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || elapsed_ms > 0)'
 mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
     'call.peer == member.address' 'call.peer == member.address && false' \
     --test core_tests scheduler::
