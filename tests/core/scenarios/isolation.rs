@@ -146,9 +146,9 @@ fn what_only_a_dead_partner_has_confirmed_is_kept() {
         }
         simulator.delete(1, "old 7");
 
-        let lacks_push = |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
-        simulator.run_while(simulator.now_us() + 30 * SECOND_US, lacks_push);
-        assert!(!lacks_push(&simulator), "node 0 has the writes");
+        let lacks_writes = |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
+        simulator.run_while(simulator.now_us() + 30 * SECOND_US, lacks_writes);
+        assert!(!lacks_writes(&simulator), "node 0 has the writes");
 
         simulator.kill(0);
         simulator.run_for(30 * SECOND_US);
@@ -196,10 +196,8 @@ fn records_that_waited_for_a_frozen_node_bring_no_deleted_key_back() {
             simulator.delete(node, &format!("new {node}"));
         }
         simulator.run_for(37 * SECOND_US);
-        assert!(
-            simulator.counters.turns_to_frozen_nodes > 0
-                && simulator.nodes[0].store.tombstones() == 0
-        );
+        assert!(simulator.counters.pushes_to_frozen_nodes > 0, "records wait in the sockets");
+        assert_eq!(simulator.nodes[0].store.tombstones(), 0);
 
         simulator.heal();
         simulator.run_for(10 * SECOND_US);

@@ -162,9 +162,13 @@ impl Simulator {
         let Some(node) = self.process_that_handles(&event) else { return Some(event) };
 
         if self.nodes[node].is_frozen(self.now_us) {
-            if let Event::Arrive { id, .. } = event {
-                self.counters.turns_to_frozen_nodes += 1;
-                self.time_out(id);
+            match event {
+                Event::Arrive { id, .. } => {
+                    self.counters.turns_to_frozen_nodes += 1;
+                    self.time_out(id);
+                }
+                Event::Push(_) => self.counters.pushes_to_frozen_nodes += 1,
+                _ => {}
             }
             self.schedule(self.nodes[node].frozen_until_us - self.now_us, event);
             return None;
