@@ -48,13 +48,13 @@ impl Side {
 
     /// Opens a message. `expected` is its payload if it is the genuine next message, and otherwise
     /// `None`.
-    fn open(&mut self, message: &[u8], expected: Option<&[u8]>) {
+    fn decrypt(&mut self, message: &[u8], expected: Option<&[u8]>) {
         let mut buffer = vec![0; MAX_MESSAGE_BYTES];
-        let opened = self.session.open(message, &mut buffer).map(|length| &buffer[..length]);
+        let decrypted = self.session.decrypt(message, &mut buffer).map(|length| &buffer[..length]);
         match expected {
-            Some(payload) if !self.is_over => assert_eq!(opened, Ok(payload)),
+            Some(payload) if !self.is_over => assert_eq!(decrypted, Ok(payload)),
             _ => {
-                assert!(opened.is_err(), "an altered or reordered message was accepted");
+                assert!(decrypted.is_err(), "an altered or reordered message was accepted");
                 self.is_over = true;
             }
         }
@@ -146,16 +146,16 @@ fn check_session(input: &[u8]) {
     let first = initiator.encrypt(payload).expect("it is short enough");
 
     let arrived = on_its_way(&first, &mut choices);
-    let opened = Session::respond(&keys, "blue", &arrived, &mut buffer);
+    let decrypted = Session::respond(&keys, "blue", &arrived, &mut buffer);
     let is_genuine = key_number > 0 && cluster == "blue" && arrived == first;
-    assert_eq!(opened.is_ok(), is_genuine);
-    let Ok((session, length)) = opened else { return };
+    assert_eq!(decrypted.is_ok(), is_genuine);
+    let Ok((session, length)) = decrypted else { return };
     assert_eq!(&buffer[..length], payload);
 
     let mut responder = Side { session, is_over: false };
     let second = responder.encrypt(b"").expect("it is short enough");
     let arrived = on_its_way(&second, &mut choices);
-    initiator.open(&arrived, (arrived == second).then_some(b""));
+    initiator.decrypt(&arrived, (arrived == second).then_some(b""));
 
     check_conversation(initiator, responder, vec![first, second], &mut choices);
 }
@@ -188,7 +188,7 @@ fn check_conversation(
             1 => sender.encrypt(&payload).expect("it is short enough"),
             _ => on_its_way(&message, choices),
         };
-        receiver.open(&arrived, (arrived == message).then_some(&payload[..]));
+        receiver.decrypt(&arrived, (arrived == message).then_some(&payload[..]));
         earlier.push(message);
     }
 }

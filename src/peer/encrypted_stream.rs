@@ -132,7 +132,7 @@ impl EncryptedStream {
         let mut length = 0;
         while !frames.is_empty() {
             let message = read_message(&mut frames, None, &mut frame)?;
-            length += self.session.open(message, &mut plain[length..])?;
+            length += self.session.decrypt(message, &mut plain[length..])?;
         }
 
         plain.truncate(length);
@@ -160,7 +160,7 @@ impl EncryptedStream {
             }
             None => &mut [],
         };
-        Ok(self.session.open(message, payload)?)
+        Ok(self.session.decrypt(message, payload)?)
     }
 
     fn send_frame(&mut self, socket: &mut PeerSocket, payload: &[u8]) -> io::Result<()> {

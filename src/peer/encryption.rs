@@ -142,7 +142,7 @@ impl Session {
     }
 
     /// Decrypts the peer's next message into `payload`, and returns the length of the payload.
-    pub fn open(&mut self, message: &[u8], payload: &mut [u8]) -> Result<usize, Broken> {
+    pub fn decrypt(&mut self, message: &[u8], payload: &mut [u8]) -> Result<usize, Broken> {
         use SessionState::{Answering, Called, New, Open, Unproven};
 
         let mut state = self.take_state();
@@ -319,9 +319,9 @@ mod tests {
             );
 
             if index > 0 {
-                let mut opened = [0; MAX_FRAME_BYTES];
-                let length = sides[receiver].open(&ciphertext, &mut opened).unwrap();
-                assert_eq!(opened[..length], payload, "message {index}");
+                let mut decrypted = [0; MAX_FRAME_BYTES];
+                let length = sides[receiver].decrypt(&ciphertext, &mut decrypted).unwrap();
+                assert_eq!(decrypted[..length], payload, "message {index}");
             }
         }
     }
@@ -337,9 +337,9 @@ mod tests {
         frame[LENGTH_BYTES..length].to_vec()
     }
 
-    fn open(session: &mut Session, message: &[u8]) -> Result<Vec<u8>, Broken> {
+    fn decrypt(session: &mut Session, message: &[u8]) -> Result<Vec<u8>, Broken> {
         let mut payload = vec![0; MAX_MESSAGE_BYTES];
-        let length = session.open(message, &mut payload)?;
+        let length = session.decrypt(message, &mut payload)?;
         Ok(payload[..length].to_vec())
     }
 
@@ -356,7 +356,7 @@ mod tests {
         let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
 
         let answer = encrypt(&mut responder, b"");
-        assert_eq!(open(&mut initiator, &answer).unwrap(), b"");
+        assert_eq!(decrypt(&mut initiator, &answer).unwrap(), b"");
         (initiator, responder)
     }
 
@@ -399,7 +399,7 @@ mod tests {
         assert!(respond(&vec![], "blue", &call).is_err());
 
         // A call that is reflected to its sender does not pass for the answer.
-        assert_eq!(open(&mut initiator, &call), Err(Broken));
+        assert_eq!(decrypt(&mut initiator, &call), Err(Broken));
     }
 
     #[test]
@@ -428,8 +428,8 @@ mod tests {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
 
-            assert_eq!(open(&mut responder, &bad), Err(Broken), "bit {bit}");
-            assert_eq!(open(&mut responder, &good), Err(Broken), "the session stays broken");
+            assert_eq!(decrypt(&mut responder, &bad), Err(Broken), "bit {bit}");
+            assert_eq!(decrypt(&mut responder, &good), Err(Broken), "the session stays broken");
         }
     }
 
@@ -437,15 +437,15 @@ mod tests {
     fn a_message_cannot_be_repeated_left_out_or_reflected() {
         let (mut initiator, mut responder) = pair();
         let message = encrypt(&mut initiator, b"one");
-        assert_eq!(open(&mut responder, &message).unwrap(), b"one");
-        assert_eq!(open(&mut responder, &message), Err(Broken), "repeated");
+        assert_eq!(decrypt(&mut responder, &message).unwrap(), b"one");
+        assert_eq!(decrypt(&mut responder, &message), Err(Broken), "repeated");
 
         let (mut initiator, mut responder) = pair();
         let messages = [b"one", b"two"].map(|payload| encrypt(&mut initiator, payload));
-        assert_eq!(open(&mut responder, &messages[1]), Err(Broken), "out of order");
+        assert_eq!(decrypt(&mut responder, &messages[1]), Err(Broken), "out of order");
 
         // Each direction has a key of its own.
-        assert_eq!(open(&mut initiator, &messages[0]), Err(Broken), "reflected");
+        assert_eq!(decrypt(&mut initiator, &messages[0]), Err(Broken), "reflected");
     }
 
     #[test]
@@ -457,15 +457,15 @@ mod tests {
         let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
         let answer = encrypt(&mut responder, b"");
 
-        assert_eq!(open(&mut other, &answer), Err(Broken));
-        assert!(open(&mut caller, &answer).is_ok());
+        assert_eq!(decrypt(&mut other, &answer), Err(Broken));
+        assert!(decrypt(&mut caller, &answer).is_ok());
 
         // A replayed call is answered, but the replayed proof does not fit that answer.
         let proof = encrypt(&mut caller, b"");
         let (mut replayed_to, _) = respond(&vec![key(1)], "blue", &call).unwrap();
         let _ = encrypt(&mut replayed_to, b"");
-        assert_eq!(open(&mut replayed_to, &proof), Err(Broken));
-        assert!(open(&mut responder, &proof).is_ok());
+        assert_eq!(decrypt(&mut replayed_to, &proof), Err(Broken));
+        assert!(decrypt(&mut responder, &proof).is_ok());
     }
 
     #[test]
@@ -473,7 +473,7 @@ mod tests {
         let (mut initiator, mut responder) = pair();
         let payload = vec![7; MAX_PAYLOAD_BYTES];
         let message = encrypt(&mut initiator, &payload);
-        assert_eq!(open(&mut responder, &message).unwrap(), payload);
+        assert_eq!(decrypt(&mut responder, &message).unwrap(), payload);
 
         let mut frame = vec![0; MAX_FRAME_BYTES];
         let longest = MAX_MESSAGE_BYTES - MIN_MESSAGE_BYTES;

@@ -139,7 +139,8 @@ impl Caller {
     fn receive(&mut self) -> Option<String> {
         let frame = read_frame(&mut self.stream).ok()?;
         let mut payload = vec![0; MAX_MESSAGE_BYTES];
-        let length = self.session.open(&frame[LENGTH_BYTES..], &mut payload).expect("it is for us");
+        let length =
+            self.session.decrypt(&frame[LENGTH_BYTES..], &mut payload).expect("it is for us");
         Some(String::from_utf8_lossy(&payload[..length]).into_owned())
     }
 
