@@ -118,7 +118,7 @@ pub(super) fn node_lines(store: &Store, wall_ms: u64) -> String {
 }
 
 /// Sets a checkpoint at the current revision, and returns the `revision` and `former` lines.
-pub(super) fn revision_lines(
+pub(super) fn checkpoint_revision(
     store: &mut Store,
     former_ids: &[NodeRevision],
     wall_ms: u64,

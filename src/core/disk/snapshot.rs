@@ -5,7 +5,7 @@
 //! line of the trailer is `end RECORDS CHECKSUM`, and the checksum covers every byte before it.
 
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
-use super::progress::{Progress, checkpoint_lines, parse_node, revision_lines};
+use super::progress::{Progress, checkpoint_lines, checkpoint_revision, parse_node};
 use crate::core::store::{
     Bucket, ExpiryWatermarks, NodeRevision, SHARD_DEPTH, ShardCursor, Store, VectorItem, parse_hex,
 };
@@ -124,7 +124,7 @@ impl SnapshotWriter {
     /// Writes the trailer up to the checksum, which [`Self::flush`] adds.
     fn write_trailer(&mut self, store: &mut Store, wall_ms: u64) {
         let mut text = "\n".to_owned();
-        text += &revision_lines(store, &self.former_ids, wall_ms);
+        text += &checkpoint_revision(store, &self.former_ids, wall_ms);
         text += &checkpoint_lines(store);
         text += &format!("end {} ", self.records);
 

@@ -10,7 +10,9 @@ use super::host::SaverHost;
 use crate::core::disk::contents::only_records;
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::journal::{FULL_BATCH_BYTES, JournalEnd};
-use crate::core::disk::progress::{checkpoint_lines, evidence_lines, node_lines, revision_lines};
+use crate::core::disk::progress::{
+    checkpoint_lines, checkpoint_revision, evidence_lines, node_lines,
+};
 use crate::core::disk::snapshot::{SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use crate::core::disk::volume::{Volume, WrittenFile, journal_of};
 use crate::core::store::{DirtyCursor, Entry, Receipt, SHARDS, VectorItem};
@@ -239,7 +241,7 @@ impl OpenSave {
             dirty.retain(|receipt| !own.receipts.contains(receipt));
 
             self.batch.extend(evidence_lines(store, &dirty).bytes());
-            self.batch.extend(revision_lines(store, &former_ids, wall_ms).bytes());
+            self.batch.extend(checkpoint_revision(store, &former_ids, wall_ms).bytes());
             if !own.has_own_batch {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }
