@@ -471,7 +471,7 @@ impl Node {
     fn end_answer(&mut self, caller: IpAddr, exchange: &Exchange) {
         // All pods of a Service listen on the same port. Elsewhere this guess finds no peer.
         let caller = SocketAddr::new(caller.to_canonical(), self.own.port());
-        self.state.record_answer(caller, &exchange.summary(), self.now.uptime_ms);
+        self.state.record_inbound_call(caller, &exchange.summary(), self.now.uptime_ms);
     }
 
     fn heartbeat(&mut self) -> Epoch {

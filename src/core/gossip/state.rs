@@ -121,7 +121,12 @@ impl GossipState {
 
     /// Records a successful exchange that a peer has opened. `caller` is the address at which that
     /// peer listens. Returns whether the exchange may change whom to call.
-    pub fn record_answer(&mut self, caller: SocketAddr, summary: &Summary, uptime_ms: u64) -> bool {
+    pub fn record_inbound_call(
+        &mut self,
+        caller: SocketAddr,
+        summary: &Summary,
+        uptime_ms: u64,
+    ) -> bool {
         self.record_exchange(None, summary, uptime_ms);
         let concerns_scheduler = self.members.record_caller(caller, summary, uptime_ms);
 

@@ -108,7 +108,7 @@ impl Simulator {
             process.state.members.add_own_address(own_address);
         }
 
-        let concerns_scheduler = process.state.record_answer(caller, summary, uptime_ms);
+        let concerns_scheduler = process.state.record_inbound_call(caller, summary, uptime_ms);
         self.forward_notices(node, summary);
 
         let inbox = &self.nodes[node].inbox;
