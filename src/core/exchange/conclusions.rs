@@ -103,8 +103,7 @@ impl Conclusions<'_> {
     }
 
     fn lacks_only_room(&self) -> bool {
-        let may_await_files =
-            self.params.keeps_room_for_files() || self.room.is_peer_full_without_size();
+        let may_await_files = self.params.awaits_restore() || self.room.is_peer_full_without_size();
         let gravest = self.gaps.ours.max(self.gaps.peers);
         gravest == Omission::ForRoom && self.summary.postponed == 0 && !may_await_files
     }

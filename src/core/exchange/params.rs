@@ -58,7 +58,7 @@ impl ExchangeParams {
 
     /// Whether the store has to stay empty, since a store that has changed cannot take up the files
     /// any more. Only the whole map is worth that.
-    pub(super) fn keeps_room_for_files(&self) -> bool {
+    pub(super) fn awaits_restore(&self) -> bool {
         self.map_status == MapStatus::Unread && !self.responder_had_map
     }
 
@@ -82,7 +82,7 @@ impl ExchangeParams {
         let is_too_early = self.withholds(store, record) && !is_sender_draining;
         // A store that is about to exit takes no more values from its peers.
         let is_too_late = store.is_closed_to_peers() && !record.is_tombstone();
-        if !is_too_early && !is_too_late && !self.keeps_room_for_files() {
+        if !is_too_early && !is_too_late && !self.awaits_restore() {
             return false;
         }
 

@@ -132,7 +132,7 @@ returning "an old value is taken at once" exchange/mod.rs '&record, self.summary
 returning "two isolated nodes are in touch" exchange/conclusions.rs 'if !are_both_isolated {' 'if !are_both_isolated || true {'
 mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
 claim "a first exchange carries none" wire/dialect.rs 'if self.has_extensions() { 1 } else { 2 }' '1'
-claim "unread files are given up for any caller" exchange/params.rs ' && !self.keeps_room_for_files()' ''
+claim "unread files are given up for any caller" exchange/params.rs ' && !self.awaits_restore()' ''
 claim "a guest's old records need no proof" exchange/mod.rs 'store.is_draining() && !self.params.is_guest' 'store.is_draining()'
 claim "a guest that drains withholds nothing" exchange/params.rs '!self.is_guest || Some' 'true || Some'
 claim "a guest that drains withholds its own writes" exchange/params.rs ' || Some(entry.version) > self.confirmed_up_to' ''
