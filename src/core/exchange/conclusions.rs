@@ -160,7 +160,7 @@ impl Conclusions<'_> {
     /// A roll-out must not replace a pod by one that has no room for its values.
     fn conclude_whether_outgrown(&mut self, store: &mut Store) {
         let is_peer_waiting = self.summary.peer_map_status == Some(MapStatus::Starting);
-        self.summary.is_peer_stalled = is_peer_waiting && self.room.is_peer_outgrown(store);
+        self.summary.is_peer_too_small = is_peer_waiting && self.room.is_peer_outgrown(store);
 
         let larger_peer = self.room.larger_peer(store).filter(|_| self.gaps.we_will_lack);
         let Some(peer_size) = larger_peer else { return };

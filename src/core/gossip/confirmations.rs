@@ -177,7 +177,7 @@ impl<'a> ReplicaAcks<'a> {
         let members = self.members;
         if !member.is_suspect() {
             let is_in_group = member.is_listed || self.may_have_joined(member);
-            return is_in_group && !member.is_draining() && !self.is_stalled(member, now_ms);
+            return is_in_group && !member.is_draining() && !self.is_too_small(member, now_ms);
         }
 
         // After a roll-out, a DNS cache lists pods that had left before this pod could meet them.
@@ -199,12 +199,12 @@ impl<'a> ReplicaAcks<'a> {
 
     /// Whether the member has no room for the map, and serves nobody. Both the pod, after the
     /// request, and Kubernetes must say so: a pod may stop waiting for room at any time.
-    fn is_stalled(&self, member: &Member, now_ms: u64) -> bool {
-        let stalled_at = member.staying_process().and_then(|process| process.stalled_at);
+    fn is_too_small(&self, member: &Member, now_ms: u64) -> bool {
+        let too_small_at = member.staying_process().and_then(|process| process.too_small_at);
         let is_after_request =
             |call: SyncPoint| call.revision >= self.revision && call.call >= self.first_call;
 
-        stalled_at.is_some_and(is_after_request) && !self.members.may_be_serving(member, now_ms)
+        too_small_at.is_some_and(is_after_request) && !self.members.may_be_serving(member, now_ms)
     }
 
     /// Whether the list of serving pods may be from before this node joined the group.

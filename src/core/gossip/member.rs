@@ -416,8 +416,8 @@ pub struct Process {
     pub(super) ttl_source: Option<TtlSource>,
     /// See [`Summary::outgrown_by`].
     pub(super) outgrown_size: Option<Size>,
-    /// That call, if it has found the process [stalled](Summary::is_peer_stalled).
-    pub(super) stalled_at: Option<SyncPoint>,
+    /// That call, if it has found the process [too small](Summary::is_peer_too_small).
+    pub(super) too_small_at: Option<SyncPoint>,
     /// Whether that call brought us everything that the process had.
     has_given_all: bool,
     /// The number of the latest call that did so; 0 if none has.
@@ -482,8 +482,8 @@ impl Process {
         self.is_full = summary.peer_is_full;
         self.ttl_source = summary.reported_ttl_source;
         self.outgrown_size = summary.outgrown_by;
-        self.stalled_at =
-            summary.is_peer_stalled.then_some(SyncPoint { call, revision: summary.revision });
+        self.too_small_at =
+            summary.is_peer_too_small.then_some(SyncPoint { call, revision: summary.revision });
         self.has_given_all = summary.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 

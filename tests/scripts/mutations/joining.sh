@@ -30,7 +30,7 @@ joining "an answer from before the start is remembered" gossip/members.rs 'is_ne
 joining "a pod that has left DNS passes for a guest" gossip/members.rs 'self.unlisted_peers.forget(member.address);' ''
 joining "untried addresses take all slots" gossip/calls.rs 'in_doubt >= MAX_IN_DOUBT' 'false'
 
-joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_stalled(member, now_ms)' 'true'
+joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_too_small(member, now_ms)' 'true'
 joining "a degraded pod counts as stalled" exchange/conclusions.rs 'peer_map_status == Some(MapStatus::Starting)' 'peer_is_starting'
 joining "a pod counts as stalled by an old answer" gossip/confirmations.rs 'call.revision >= self.revision &&' ''
 joining "a pod counts as stalled by its word alone" gossip/confirmations.rs '&& !self.members.may_be_serving(member, now_ms)' ''
