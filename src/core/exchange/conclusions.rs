@@ -225,7 +225,7 @@ impl Conclusions<'_> {
     /// Notes how long the responder keeps tombstones. Unless both sides purge together, the same
     /// tombstones are sent in every exchange.
     fn adopt_tombstone_ageing(&mut self, store: &mut Store, closing: &Closing) {
-        // A guest's setting must not hold the room of a pod's tombstones.
+        // A guest says `draining` too. Its TTL must not make a pod keep tombstones for longer.
         if !self.summary.peer_is_draining {
             self.summary.peer_tombstone_ttl_ms = Some(closing.tombstone_ttl_ms);
         }

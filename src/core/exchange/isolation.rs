@@ -32,7 +32,7 @@ pub(super) fn say_if_isolated(params: &ExchangeParams, store: &Store, turn: &mut
         return;
     }
 
-    // A former process of this pod or a witness can complete the proof.
+    // The proof may rest on a former process of this pod, or on a peer that has given us a receipt.
     if let Some(former) = params.former_ids.first() {
         Dialect::write_request_for_whole_vector(turn.buffer(), former.node);
     } else if !store.proof.receipts.all().is_empty() {

@@ -31,7 +31,7 @@ pub struct ExchangeParams {
     pub confirmed_up_to: Option<Version>,
     pub tombstone_ttl_ms: u64,
     pub map_status: MapStatus,
-    /// Whether the node only visits the group, and so holds nothing for its peers.
+    /// Whether the node is the sidecar of a Job, which has the map but counts as no replica.
     pub is_guest: bool,
     pub push: PushSupport,
     /// [`Summary::watermarks_told`](super::Summary) of the previous exchange on the connection.

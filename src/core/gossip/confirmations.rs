@@ -1,9 +1,9 @@
 //! Replica acknowledgements: which members hold our writes. The drain and writes with `replicas`
 //! wait for these.
 //!
-//! A peer *confirms* a revision of our store in a complete exchange that we opened while the peer
-//! was not draining. A confirmation counts once per process, and only while the process responds at
-//! a member's address.
+//! A peer *confirms* a revision of our store if an exchange that we opened shows that the peer
+//! lacks nothing of that revision, and is not draining. A confirmation counts once per process, and
+//! only while the process responds at a member's address.
 //!
 //! A [deletion](super::deletion) of a key that this node lacks asks for more: the peer must also
 //! have given us all its entries, in a call that began after the request.

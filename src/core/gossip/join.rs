@@ -1,5 +1,6 @@
 //! The *join*: before a new pod serves, it makes sure that its peers push their writes to it, and
 //! that `replicas=ready` waits for it. DNS cannot do that, since a cache hides the pod for a while.
+//! Readiness waits for the join for a second at most.
 //!
 //! Once the pod has the map, it runs two exchanges with each member, and with each pod that those
 //! members name:

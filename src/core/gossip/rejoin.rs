@@ -2,9 +2,10 @@
 //!
 //! A node was away if it was cut off or frozen for long, or if it has started from a snapshot. Its
 //! peers may have garbage-collected tombstones meanwhile. So the node presents itself as *isolated*
-//! (see `exchange/isolation.rs`), and each peer that it calls gives a *deletion report*: which of
-//! the node's old entries were deleted. Until the reports are in, the node *withholds* its old
-//! entries from its peers.
+//! (see `exchange/isolation.rs`), and calls each peer. From the peer's version vector, and from
+//! what the peer lacks, the node infers which of its old entries were deleted. That result is the
+//! peer's *deletion report*. Until the reports are in, or a time limit has passed, the node
+//! *withholds* its old entries from its peers.
 //!
 //! A node that starts from a snapshot continues the revisions and checkpoints of the process that
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
@@ -100,8 +101,8 @@ enum PeerKind {
     Listed,
     /// Another pod that we have called.
     Unlisted,
-    /// A peer that is no sign of the group being in reach: any caller, a guest, and for a guest a
-    /// pod that is cut off itself.
+    /// A peer that is no sign of the group being in reach: one that has called us, or a guest. If
+    /// this node is a guest, a pod that is cut off itself counts as one too.
     Bystander,
 }
 

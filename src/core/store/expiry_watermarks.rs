@@ -4,8 +4,8 @@
 //! is left. The watermarks bound that harm. A value that expires after them cannot have been lost
 //! to any clock, so the [proof of deletion](super::proof) may cover it.
 //!
-//! There is one watermark for each *era* of about a year. With a single one, one heartbeat that
-//! expired on a board which had booted in 2040 would keep the proof from covering any value until
+//! There is one watermark for each *era* of about a year. With a single one, one value that
+//! expired on a machine whose clock said 2040 would keep the proof from covering any value until
 //! then.
 
 use super::entry::Entry;
