@@ -146,7 +146,8 @@ fn what_only_a_dead_partner_has_confirmed_is_kept() {
         }
         simulator.delete(1, "old 7");
 
-        let lacks_writes = |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
+        let lacks_writes =
+            |simulator: &Simulator| simulator.nodes[0].store.entry("new 39").is_none();
         simulator.run_while(simulator.now_us() + 30 * SECOND_US, lacks_writes);
         assert!(!lacks_writes(&simulator), "node 0 has the writes");
 

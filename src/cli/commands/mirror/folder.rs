@@ -265,7 +265,20 @@ impl MirrorFolder {
     /// Whether nothing is missing that the mirror has made, apart from its list, which this puts
     /// back. If something is missing, the folder has to be opened again.
     pub fn is_whole(&mut self) -> bool {
-        let names = self.take_suspects();
+        let Some(suspects) = self.suspects.take(self.files.len()) else {
+            let mut all_names = self.changed.clone();
+            all_names.extend(self.files.keys().cloned());
+
+            let is_whole = self.inspect(&all_names);
+            self.suspects.note_all_inspected();
+            return is_whole;
+        };
+
+        self.inspect(&self.names_affected_by(suspects))
+    }
+
+    /// Whether the roots, the list and the files with these names are there.
+    fn inspect(&mut self, names: &BTreeSet<String>) -> bool {
         let hidden_roots = self.generations.as_ref().map(Generations::roots);
         let hidden_roots = hidden_roots.as_ref().map_or(&[][..], |roots| roots);
 
@@ -273,7 +286,7 @@ impl MirrorFolder {
         // files, the staged tree has only changed names, which are always suspects.
         let staged_root = self.generations.is_some().then_some(&self.staged.root);
         for root in hidden_roots.iter().chain([&self.path]).chain(staged_root) {
-            self.suspects.watch(root, &names);
+            self.suspects.watch(root, names);
         }
 
         let has_roots = hidden_roots.iter().chain([&self.staged.root]).all(|root| root.is_dir());
@@ -281,14 +294,9 @@ impl MirrorFolder {
         has_roots && has_list && names.iter().all(|name| self.has_entries_of(name, hidden_roots))
     }
 
-    /// The names whose files somebody may have removed since the last call.
-    fn take_suspects(&mut self) -> BTreeSet<String> {
+    /// The names whose files somebody may have removed since the last inspection.
+    fn names_affected_by(&self, suspects: Vec<String>) -> BTreeSet<String> {
         let mut names = self.changed.clone();
-        let Some(suspects) = self.suspects.take(self.files.len()) else {
-            names.extend(self.files.keys().cloned());
-            return names;
-        };
-
         for name in suspects {
             names.extend(names_within(&self.files, &format!("{name}/")).cloned());
             if self.will_have_file(&name) {

@@ -25,13 +25,13 @@ pub struct Suspects {
     inotify: Option<OwnedFd>,
     /// The watches in ascending order, each with what the names in its folder begin with.
     watches: Vec<(i32, String)>,
-    all_taken_at: Option<Instant>,
+    all_inspected_at: Option<Instant>,
 }
 
 impl Suspects {
     pub fn new() -> Self {
         let inotify = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
-        Self { inotify, watches: Vec::new(), all_taken_at: None }
+        Self { inotify, watches: Vec::new(), all_inspected_at: None }
     }
 
     /// Watches `root`, and those of its subfolders in which these names lie.
@@ -71,13 +71,14 @@ impl Suspects {
     /// `None` if all of the mirror's files are.
     pub fn take(&mut self, file_count: usize) -> Option<Vec<String>> {
         let pause = PAUSE_FOR_EACH_FILE * file_count as u32;
-        let is_within_pause = self.all_taken_at.is_some_and(|at| at.elapsed() < pause);
+        let is_within_pause = self.all_inspected_at.is_some_and(|at| at.elapsed() < pause);
 
-        let names = self.read_events().filter(|_| is_within_pause);
-        if names.is_none() {
-            self.all_taken_at = Some(Instant::now());
-        }
-        names
+        self.read_events().filter(|_| is_within_pause)
+    }
+
+    /// Begins the pause. Counted from the start of a slow inspection, it would be over already.
+    pub fn note_all_inspected(&mut self) {
+        self.all_inspected_at = Some(Instant::now());
     }
 
     /// `None` if events are lost.
