@@ -94,3 +94,16 @@ fn an_initiators_clock_is_not_believed() {
 
     assert_eq!(ours.cluster_time_ms(late_ms), late_ms);
 }
+
+#[test]
+fn a_visitor_stays_one_when_its_clock_is_measured_again() {
+    let clocks = &mut store(1).peer_clocks;
+    clocks.record(2, 2, -5_000, 1);
+    clocks.record_start(2, true);
+
+    clocks.record(2, 2, -5_000, 1);
+    assert!(clocks.furthest().is_some());
+
+    clocks.forget_visitors();
+    assert!(clocks.furthest().is_none());
+}

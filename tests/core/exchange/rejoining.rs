@@ -267,6 +267,20 @@ fn the_process_known_for_longest_is_passed_on_from_a_full_list() {
     assert_eq!(newcomer.proof.version_vector.revision_of(2), Some(7));
 }
 
+/// The order decides which process is evicted next.
+#[test]
+fn a_version_vector_is_passed_on_in_its_order() {
+    let mut node = store(1);
+    for other in [5, 3, 8, 4] {
+        node.proof.version_vector.record(seen(other, 7));
+    }
+    let mut newcomer = store(9);
+
+    exchange_as((&mut newcomer, isolated_member()), (&mut node, member()), WALL_MS);
+    let inherited = newcomer.proof.version_vector.all().map(|item| item.node);
+    assert_eq!(Vec::from_iter(inherited), [1, 4, 8, 3, 5]);
+}
+
 #[test]
 fn a_rejoin_that_is_cut_off_again_begins_anew() {
     let mut rejoin = new_rejoin(TTL_MS);

@@ -3,10 +3,11 @@
 
 use super::pod::{Pod, Start, USUAL};
 use super::volume_sharers::{Locks, Sharers};
-use crate::support::seeds;
+use crate::simulator::forgetful::ForgetfulDisk;
+use crate::support::{seeds, tombstone, value};
 use fastrand::Rng;
-use gossip_sidecar::disk::SaveInterval;
-use gossip_sidecar::{Limits, USUAL_TOMBSTONE_TTL_MS};
+use gossip_sidecar::disk::{SaveInterval, SaveReason};
+use gossip_sidecar::{Entry, Limits, Merged, USUAL_TOMBSTONE_TTL_MS, Version};
 
 const LIMITS: Limits = Limits { max_store_bytes: 30_000, tombstone_ttl_ms: 2_000 };
 
@@ -72,5 +73,52 @@ fn the_files_of_a_map_under_churn_open_under_the_same_limit() {
     for seed in seeds(24) {
         let churned_bytes = churn(seed);
         assert!(churned_bytes > 10 * LIMITS.max_store_bytes, "seed {seed}: {churned_bytes}");
+    }
+}
+
+/// Fills the map with records of a peer, which may exceed the quota by a margin.
+fn fill_from_peer(pod: &mut Pod, record: fn(&str, Version) -> Entry) {
+    let wall_ms = pod.process.wall_ms();
+    for number in 0.. {
+        let record =
+            record(&format!("{}/{number}", pod.process.uptime_ms), Version::new(wall_ms, 0, 9));
+        if pod.store().merge(record, wall_ms) != Merged::Taken {
+            break;
+        }
+    }
+}
+
+/// A large snapshot is usually preceded by an append. Here the appended values would not fit
+/// beside the purged tombstones whose room they have taken.
+#[test]
+fn the_files_open_after_a_crash_in_the_save_that_drops_many_tombstones() {
+    let limits = Limits { max_store_bytes: 2_500_000, ..LIMITS };
+    let rolled_back = Limits { tombstone_ttl_ms: USUAL_TOMBSTONE_TTL_MS, ..limits };
+
+    for steps in (0..).step_by(8) {
+        let mut pod = Pod::start_as(&ForgetfulDisk::default(), 1, Start { limits, ..USUAL });
+        pod.store().expiry.note_alone();
+        pod.store().peer_clocks.record(0, 0, 0, 1);
+        pod.fill(13, 100_000);
+        fill_from_peer(&mut pod, tombstone);
+        pod.save();
+
+        while pod.store().tombstones() > 0 {
+            pod.process.uptime_ms += limits.tombstone_ttl_ms;
+            let wall_ms = pod.process.wall_ms();
+            pod.store().purge_expired(wall_ms);
+        }
+        fill_from_peer(&mut pod, |key, version| value(key, version, b""));
+
+        pod.disk.cut_after(steps);
+        let is_saved = pod.try_save(SaveReason::Running);
+        pod.disk.resume();
+
+        let next = Pod::start_as(&pod.disk, 2, Start { limits: rolled_back, ..USUAL });
+        assert_eq!(next.rejected, [""; 0], "cut after {steps}");
+        if is_saved {
+            assert!(steps > 0 && next.values() == pod.values());
+            break;
+        }
     }
 }

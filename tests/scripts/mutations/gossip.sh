@@ -10,7 +10,7 @@ serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS
 serving "a starting pod counts as one" group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
 serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
 serving "a write needs no ack" confirmations.rs '(reaches_peer || group' '(reaches_peer || true || group'
-serving "one leaves without a word" drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
+joining "a pod leaves without a word" gossip/drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
 serving "any pod ends the degraded state" degraded.rs 'peer.map_status == MapStatus::Whole && is' 'is'
 serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
 serving "older releases must give evidence" members.rs 'self.departures.note_mixed(0, now_ms);' ''
@@ -95,7 +95,7 @@ mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/discovery.rs
 mutation "DNS: replicas=all goes by a stale list" src/core/gossip/confirmations.rs \
     'discovery.is_fresh(now_ms)' 'discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
-    'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scenarios::dns
+    'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scheduler::discovery
 mutation "DNS: a load balancer counts as all pods" src/core/gossip/group.rs \
     'members.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
 cache "callers are not remembered" members.rs 'self.unlisted_peers.note_met(address, now_ms);' ''

@@ -62,4 +62,4 @@ room_test "full maps are compared in one go" exchange/comparison.rs 'self.walk =
 room "purged tombstones stay in the files" store/dirty.rs 'self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
 mutation "an inherited version vector is sorted" src/core/exchange/isolation.rs \
     'let mut seen = store.vector_for_peer();' 'let mut seen = store.vector_for_peer(); seen.chunks_mut(32).for_each(|line| line.sort_by_key(|item| item.node));' \
-    --test core_tests absences::old_group
+    --test core_tests exchange::rejoining

@@ -171,8 +171,9 @@ expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms <
 clocks "a visitor's clock outlasts the visit" gossip/store_upkeep.rs 'store.peer_clocks.forget_visitors();' ''
 clocks "a visitor's clock outlasts its drain" gossip/store_upkeep.rs 'store.peer_clocks.forget_drained_visitors();' ''
 clocks "a survivor forgets its predecessor's clock" gossip/store_upkeep.rs '(node, is_younger)' '(node, is_younger || true)'
-clocks "a visitor's uptime is forgotten" store/peer_clocks.rs \
-    'previous.map_or(self.has_been_alone, |clock| clock.is_visitor)' 'previous.is_none() && self.has_been_alone'
+mutation "clocks: a visitor's uptime is forgotten" src/core/store/peer_clocks.rs \
+    'previous.map_or(self.has_been_alone, |clock| clock.is_visitor)' 'previous.is_none() && self.has_been_alone' \
+    --test core_tests exchange::clocks
 mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
     'self.has_been_alone = true;' '' --lib peer_clocks::
 clocks "a guest has a vote" gossip/member.rs '!self.is_listed && self.is_draining()' 'false'
