@@ -7,6 +7,7 @@ use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
 use std::hash::Hasher;
 use std::net::SocketAddr;
+use std::rc::Rc;
 
 /// The greatest number of DNS names under which the nodes can be listed, that of the serving
 /// pods included.
@@ -33,11 +34,17 @@ pub enum DnsFault {
 #[derive(Default)]
 pub(super) struct Resolver {
     /// The last answer that was not an error.
-    pub answer: Option<Vec<SocketAddr>>,
+    answer: Option<Rc<[SocketAddr]>>,
     /// When the last look-up ended, or when the one under way times out.
     pub ends_us: u64,
     /// Whether a look-up is under way that will time out.
     is_waiting: bool,
+}
+
+impl Resolver {
+    pub fn answer(&self) -> Option<&[SocketAddr]> {
+        self.answer.as_deref()
+    }
 }
 
 /// The answers that the servers repeat.
@@ -162,7 +169,10 @@ impl Simulator {
             None => {}
         }
 
-        resolver.answer = Some(answer.clone());
+        // Thousands of nodes have no room for a copy each.
+        let is_whole_list = *answer == *self.listed;
+        resolver.answer = Some(if is_whole_list { self.listed.clone() } else { answer[..].into() });
+
         if !is_ready_name && answer.iter().any(|&address| node_at(address) != node) {
             process.life.touch.others_known_ms = Some(process.uptime_ms(self.now_us));
         }
