@@ -254,9 +254,9 @@ impl Simulator {
     }
 
     /// Asserts that a node makes a claim about the whole cluster only once all names are answered.
-    pub(super) fn check_all_names_answered(&self, node: usize, map_status: &str) {
+    pub(super) fn check_all_names_answered(&self, node: usize, statement: &str) {
         let resolvers = &self.nodes[node].resolvers[..self.settings.names];
         let is_answered = resolvers.iter().all(|resolver| resolver.answer.is_some());
-        assert!(is_answered, "node {node} says that {map_status} while DNS does not know");
+        assert!(is_answered, "node {node} says that {statement} while DNS does not know");
     }
 }
