@@ -98,8 +98,10 @@ class Report:
     def conditions(self):
         """Names the machine, and each section that was measured on another."""
         usual = statistics.mode(about["machine"] for about in self.results.values())
-        others = "".join(f"`{name}` ran on {about['machine']}, so do not compare its figures with the others.\n"
-                         for name, about in self.results.items() if about["machine"] != usual)
+        others = ""
+        for machine in sorted({about["machine"] for about in self.results.values()} - {usual}):
+            names = ", ".join(f"`{name}`" for name, about in self.results.items() if about["machine"] == machine)
+            others += f"These sections ran on {machine}: {names}.\n"
 
         dates = sorted({about["date"] for about in self.results.values()})
         when = f"on {dates[0]}" if len(dates) == 1 else f"between {dates[0]} and {dates[-1]}"
