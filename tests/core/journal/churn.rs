@@ -24,6 +24,12 @@ fn assert_files_open(group: &Sharers, seed: u64) {
     }
 }
 
+/// Without a group around it, a pod would wait for peers and clocks before it purges.
+fn allow_purging(pod: &mut Pod) {
+    pod.store().expiry.note_alone();
+    pod.store().peer_clocks.record(0, 0, 0, 1);
+}
+
 /// Returns how many bytes of tombstones the pods have made.
 fn churn(seed: u64) -> u64 {
     let mut rng = Rng::with_seed(seed);
@@ -42,9 +48,7 @@ fn churn(seed: u64) -> u64 {
     for burst in 0..20 {
         let id = *rng.choice(group.pods.keys()).expect("pods are replaced");
         for sharer in group.pods.values_mut() {
-            // Without a group around it, a pod would wait for peers and clocks before it purges.
-            sharer.pod.store().expiry.note_alone();
-            sharer.pod.store().peer_clocks.record(0, 0, 0, 1);
+            allow_purging(&mut sharer.pod);
         }
 
         let pod = group.pod(id);
@@ -97,8 +101,7 @@ fn the_files_open_after_a_crash_in_the_save_that_drops_many_tombstones() {
 
     for steps in (0..).step_by(8) {
         let mut pod = Pod::start_as(&ForgetfulDisk::default(), 1, Start { limits, ..USUAL });
-        pod.store().expiry.note_alone();
-        pod.store().peer_clocks.record(0, 0, 0, 1);
+        allow_purging(&mut pod);
         pod.fill(13, 100_000);
         fill_from_peer(&mut pod, tombstone);
         pod.save();
