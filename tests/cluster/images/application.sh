@@ -2,9 +2,10 @@
 # The application of the test pods. It writes new keys until it is stopped, and a last one after that. writes.py reads its output.
 # With REPLICAS, each write waits for so many other pods.
 
-# The manifests serve the map on one of two ports.
-server=localhost:4747
-/client --server $server health >/dev/null 2>&1 || server=localhost:80
+# The manifests serve the map on one of two ports. The name localhost can fail to resolve, because the kubelet truncates and rewrites
+# /etc/hosts whenever it starts another container of the pod.
+server=127.0.0.1:4747
+/client --server $server health >/dev/null 2>&1 || server=127.0.0.1:80
 
 # Not the pod's name, which a StatefulSet uses again.
 writer=$(cut -c 1-8 /proc/sys/kernel/random/uuid)
