@@ -50,7 +50,7 @@ planted "a node that starts says that a key is absent" '^   FAILED: Early: it di
 scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early|handed over to nobody' src/core/gossip/lifecycle.rs \
     'self.stale_dns_at_ms = Some(uptime_ms);' ''
 scenario dns-cache "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
-    'self.unlisted_peers.contact_candidates();' ''
+    'self.unlisted_peers.contacted(now_ms).collect()' 'Vec::new()'
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/map.rs \
     'Some(ours) if ours.version >= record.version =>' 'Some(ours) if ours.version == record.version =>'
 planted "one version names the values of two nodes" '^   FAILED: (Ambiguous|Misordered)|same map' src/core/store/clock.rs \
