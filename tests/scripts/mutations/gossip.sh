@@ -98,6 +98,7 @@ mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/member
     'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scheduler::discovery
 mutation "DNS: a load balancer counts as all pods" src/core/gossip/group.rs \
     'members.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
+cache "only a join makes a member of an unlisted pod" members.rs 'self.unlisted_peers.contact_candidates();' ''
 cache "callers are not remembered" members.rs 'self.unlisted_peers.note_met(address, now_ms);' ''
 cache "what a peer names is ignored" members.rs 'self.unlisted_peers.note_named(address, now_ms);' ''
 cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_there {' 'if may_be_there && false {'
