@@ -41,9 +41,7 @@ pub struct DirtySet {
     /// of its key, or too many such tombstones. The journal cannot record a purge, so only a new
     /// snapshot keeps a restore from bringing them back.
     has_lost_entry: bool,
-    /// What the entries would count against the quota that the store has dropped, but the files may
-    /// still hold. A restore with a longer tombstone TTL needs room for them.
-    dropped_bytes: u64,
+    dropped: Dropped,
     /// About what the dirty entries will take on disk.
     bytes: u64,
     /// For each shard, whether it may hold dirty entries.
@@ -56,6 +54,15 @@ pub struct DirtySet {
     /// The first and the last deferred write that have not been found on disk yet. The saving pod
     /// always saves all the changes that it has, so the writes between these two are not checked.
     deferred: Vec<DeferredWrite>,
+}
+
+/// The [cost](Entry::cost) of the entries that the store has dropped, but the files may still hold.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Dropped {
+    /// Of all those entries. A restore may need room for them while it reads the files.
+    pub bytes: u64,
+    /// Of those that a restore with a longer tombstone TTL would keep.
+    revivable_bytes: u64,
 }
 
 /// A follower's write that need not be saved at once, such as a heartbeat. Its entry is not marked
@@ -124,7 +131,7 @@ impl Default for DirtySet {
             interval: SaveInterval::Default { ms: 0 },
             urgency: Urgency::Never,
             has_lost_entry: false,
-            dropped_bytes: 0,
+            dropped: Dropped::default(),
             bytes: 0,
             dirty_shards: [false; SHARDS],
             uptime_ms: 0,
@@ -186,7 +193,7 @@ impl DirtySet {
     ) {
         self.bytes -= dirty_bytes(entry);
         self.settle_deferred(entry);
-        self.note_dropped(entry);
+        self.note_dropped(entry, hid_unexpired_value);
 
         let restore_could_revive_key = match entry.state() {
             EntryState::Lasting | EntryState::Expiring { .. } => true,
@@ -199,7 +206,7 @@ impl DirtySet {
         };
         if restore_could_revive_key {
             self.require_snapshot();
-        } else if !entry.is_ephemeral() || hid_unexpired_value {
+        } else {
             self.limit_dropped(max_store_bytes);
         }
     }
@@ -207,7 +214,7 @@ impl DirtySet {
     /// Has the files rewritten if they hold many purged tombstones. A pod with a longer tombstone
     /// TTL would restore those, and lose their room again.
     pub(super) fn limit_dropped(&mut self, max_store_bytes: u64) {
-        if self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR {
+        if self.dropped.revivable_bytes > max_store_bytes / MAX_DROPPED_DIVISOR {
             self.require_snapshot();
         }
     }
@@ -220,17 +227,23 @@ impl DirtySet {
     }
 
     /// Notes that the files may hold an entry for a key that the store lacks.
-    pub(crate) fn note_dropped(&mut self, entry: &Entry) {
-        self.dropped_bytes += entry.cost();
+    pub(super) fn note_dropped(&mut self, entry: &Entry, hid_unexpired_value: bool) {
+        self.dropped.bytes += entry.cost();
+
+        // An ephemeral entry ends with its value's expiry, whatever the tombstone TTL.
+        if !entry.is_ephemeral() || hid_unexpired_value {
+            self.dropped.revivable_bytes += entry.cost();
+        }
     }
 
     /// Notes that a new snapshot lacks what the store had dropped when the snapshot began.
-    pub(crate) fn forget_dropped(&mut self, bytes: u64) {
-        self.dropped_bytes -= bytes;
+    pub(crate) fn forget_dropped(&mut self, before_snapshot: Dropped) {
+        self.dropped.bytes -= before_snapshot.bytes;
+        self.dropped.revivable_bytes -= before_snapshot.revivable_bytes;
     }
 
-    pub(crate) fn dropped_bytes(&self) -> u64 {
-        self.dropped_bytes
+    pub(crate) fn dropped(&self) -> Dropped {
+        self.dropped
     }
 
     /// Notes that there is something to save as of now.

@@ -80,6 +80,39 @@ fn the_files_of_a_map_under_churn_open_under_the_same_limit() {
     }
 }
 
+/// The bytes that a pod writes in 90 s, while 200 keys a second expire beside 2 MB of lasting
+/// values. Each second, `change` also gets one lasting key.
+fn written_beside_expiring_keys(change: fn(&mut Pod, &str)) -> u64 {
+    let limits = Limits { max_store_bytes: 4 << 20, tombstone_ttl_ms: 10_000 };
+    let mut pod = Pod::start_as(&ForgetfulDisk::default(), 1, Start { limits, ..USUAL });
+    allow_purging(&mut pod);
+    pod.fill(2_000, 1_000);
+    pod.save();
+
+    let bytes_before = pod.disk.written_bytes();
+    for second in 0..90 {
+        for number in 0..200 {
+            pod.put(&format!("rate/{second}/{number}"), "1", Some(2_000));
+        }
+        change(&mut pod, &format!("key {second}"));
+
+        let wall_ms = pod.process.wall_ms();
+        while pod.store().purge_expired(wall_ms) > 0 {}
+        pod.tick();
+    }
+
+    assert!(pod.store().entry("rate/70/0").is_none(), "expired keys were purged");
+    assert!(pod.store().entry("key 70").is_none_or(|entry| !entry.is_tombstone()));
+    pod.disk.written_bytes() - bytes_before
+}
+
+#[test]
+fn a_few_deletions_among_expiring_keys_wear_the_disk_no_more_than_overwrites() {
+    let overwriting = written_beside_expiring_keys(|pod, key| pod.put(key, "", None));
+    let deleting = written_beside_expiring_keys(Pod::delete);
+    assert!(deleting < overwriting * 11 / 10, "{deleting} bytes against {overwriting}");
+}
+
 /// Fills the map with records of a peer, which may exceed the quota by a margin.
 fn fill_from_peer(pod: &mut Pod, record: fn(&str, Version) -> Entry) {
     let wall_ms = pod.process.wall_ms();

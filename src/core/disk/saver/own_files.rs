@@ -101,7 +101,7 @@ impl OwnFiles {
                 has_deleted_key |= store.lacks(record, wall_ms);
                 store.mark_saved(record);
                 if store.entry(record.key()).is_none() {
-                    store.dirty.note_dropped(record);
+                    store.note_only_on_disk(record, wall_ms);
                 }
             });
         };

@@ -140,8 +140,7 @@ impl<'a> FileWriter<'a> {
 
         // Each process has its own temporary name, so that no process renames another's
         // half-written file into place.
-        let (node, dropped_bytes) =
-            self.host.ask(|store, _| (store.node(), store.dirty.dropped_bytes()));
+        let (node, dropped) = self.host.ask(|store, _| (store.node(), store.dirty.dropped()));
         let temporary = format!(".tmp-{node:08x}");
         let written = self.write_snapshot(&temporary, place, pace);
         let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
@@ -154,7 +153,7 @@ impl<'a> FileWriter<'a> {
         let whose = if own.is_some() { Replaced::Own } else { Replaced::Others };
         let placed = self.put_in_place(new, &temporary, old, whose);
         remove_on_error(placed, self.volume, &temporary)?;
-        self.host.with_store(&mut |store, _| store.dirty.forget_dropped(dropped_bytes));
+        self.host.with_store(&mut |store, _| store.dirty.forget_dropped(dropped));
 
         if whose == Replaced::Others {
             self.inventory.add_notice(Notice::Claimed(place.name));
@@ -344,7 +343,7 @@ impl DirtyChanges {
             // The margin is for the entries that arrive during the append.
             let max_bytes = store.size().max_bytes;
             let safe_bytes = restorable_bytes(max_bytes) - max_bytes / 8;
-            let dropped_bytes = store.dirty.dropped_bytes();
+            let dropped_bytes = store.dirty.dropped().bytes;
 
             Self {
                 has_any: store.urgency() > Urgency::Never,

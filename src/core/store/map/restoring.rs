@@ -19,9 +19,15 @@ impl Store {
     pub(crate) fn restore(&mut self, record: Entry, wall_ms: u64) -> Merged {
         let record = self.note_arrival(record, wall_ms);
         if self.is_due_tombstone(&record, wall_ms) {
-            self.dirty.note_dropped(&record);
+            self.note_only_on_disk(&record, wall_ms);
         }
         self.store_if_newer(record, wall_ms, restorable_bytes(self.limits.max_store_bytes))
+    }
+
+    /// Notes that the files hold this record of a key that the store has dropped.
+    pub(crate) fn note_only_on_disk(&mut self, record: &Entry, wall_ms: u64) {
+        let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
+        self.dirty.note_dropped(record, record.precedes_expiry(purge_horizon_ms));
     }
 
     /// Repeats the purges that the journal's writer had made by `horizon_ms`. That time comes from
