@@ -1,6 +1,6 @@
 """Measures every operation with today's binary and with each released one in turn, and names what has become more costly.
 
-operations.py lists what is measured, and ratios.py compares the results.
+operations.py lists what is measured, and ratios.py compares the results. wear.py does both for the bytes written to disk.
 """
 
 import argparse
@@ -15,6 +15,7 @@ from collections.abc import Iterator
 import operations
 import ratios
 import releases
+import wear
 from client import WrongResponse
 from operations import Operation, Scene
 from pods import Pods
@@ -49,6 +50,10 @@ def selected(pattern: str) -> dict[str, tuple[Scene, Operation]]:
     """The operations whose full name matches, by that name."""
     named = {f"{scene.name}: {operation.name}": (scene, operation) for scene in operations.SCENES for operation in scene.operations}
     return {name: found for name, found in named.items() if re.search(pattern, name)}
+
+
+def selects_wear(pattern: str) -> bool:
+    return bool(re.search(pattern, wear.NAME))
 
 
 def is_at_least(contender: str, version: str) -> bool:
@@ -214,6 +219,14 @@ def regressions(options: argparse.Namespace) -> bool:
     benchmark = Benchmark(options)
     with one_core():
         benchmark.measure_all()
+    excesses = benchmark.excesses()
+    compared = sum(any(map(comparison.has, benchmark.references)) for comparison in benchmark.comparisons.values())
+
+    if selects_wear(options.only):
+        savers = {name: binary for name, binary in benchmark.binaries.items() if is_at_least(name, wear.FIRST_REFERENCE)}
+        if found := wear.compare(savers, options.smoke):
+            excesses[wear.NAME] = found
+        compared += 1
     print(f"took {time.monotonic() - began:.0f} s\n")
 
     faults = benchmark.errors()
@@ -224,8 +237,6 @@ def regressions(options: argparse.Namespace) -> bool:
     if options.smoke:
         return not faults
 
-    excesses = benchmark.excesses()
-    compared = sum(any(map(comparison.has, benchmark.references)) for comparison in benchmark.comparisons.values())
     limit = f"more than {ratios.LIMIT} times as much as in the best of {', '.join(benchmark.references)}"
     print(f"{len(excesses)} of {compared} compared operations cost {limit}")
     for name, found in excesses.items():
