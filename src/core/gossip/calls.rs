@@ -19,7 +19,7 @@ const MAX_TO_UNAVAILABLE: usize = MAX_SLOW / 2;
 
 /// An untried address is called only while fewer exchanges than this are open with peers that may
 /// not answer. So however many dead addresses DNS lists, one unreserved slot is left for the
-/// others.
+/// others. A delivery to an untried address may take a reserved slot beyond that.
 const MAX_IN_DOUBT: usize = MAX_OPENED - RESERVED_FOR_DELIVERIES - 1;
 
 /// The most exchanges that a node has open at a time.
@@ -136,11 +136,14 @@ impl OpenCalls {
         }
 
         let to_unavailable = self.count(Prospect::Unavailable);
-        let in_doubt = to_unavailable + self.count(Prospect::Untried);
+        let in_doubt = self.in_doubt();
 
         match (purpose, Prospect::of(member)) {
             // Calls that may well fail must not crowd out the rounds.
             (Purpose::Wanted(Priority::Spare), _) if !member.is_alive() => self.are_idle(),
+            (Purpose::Wanted(Priority::Push), Prospect::Untried) => {
+                self.reserved_slots() > 0 && self.taken_slots() < MAX_ON_TIME
+            }
             (_, Prospect::Untried | Prospect::Unavailable) if in_doubt >= MAX_IN_DOUBT => false,
             (_, Prospect::Unavailable) => {
                 to_unavailable < MAX_TO_UNAVAILABLE && self.additional() < MAX_SLOW
@@ -154,9 +157,19 @@ impl OpenCalls {
         self.open.iter().filter(|call| call.prospect == prospect).count()
     }
 
+    /// How many exchanges are open with peers that may not answer.
+    fn in_doubt(&self) -> usize {
+        self.open.len() - self.count(Prospect::Answers)
+    }
+
+    /// The slots for deliveries, without those that deliveries to untried addresses have taken.
+    fn reserved_slots(&self) -> usize {
+        RESERVED_FOR_DELIVERIES - self.in_doubt().saturating_sub(MAX_IN_DOUBT)
+    }
+
     /// Whether an exchange other than a delivery may begin.
     pub fn has_unreserved_room(&self) -> bool {
-        self.taken_slots() + RESERVED_FOR_DELIVERIES < MAX_ON_TIME
+        self.taken_slots() + self.reserved_slots() < MAX_ON_TIME
     }
 
     fn taken_slots(&self) -> usize {

@@ -150,12 +150,28 @@ fn late_exchanges_leave_room_for_others_up_to_a_limit() {
 }
 
 #[test]
-fn untried_addresses_get_five_calls_at_a_time() {
+fn deliveries_to_untried_addresses_leave_one_slot_to_the_peers_that_answer() {
     let mut writer = Writer::with_undelivered_write(127);
 
     assert_eq!(writer.calls_at(1).len(), 4);
-    assert_eq!(writer.calls_at(51), [65]);
+    assert_eq!(writer.calls_at(51), [65, 33, 17]);
     assert!(writer.calls_at(120).is_empty());
+
+    // Only the peer of the first round has ever answered.
+    writer.pod.waiting = Waiting::Somebody;
+    let [peer] = writer.calls_at(121)[..] else { panic!("one slot is left") };
+    assert!(writer.pod.members.get(to_address(peer)).unwrap().process.is_some());
+}
+
+#[test]
+fn five_dead_addresses_hold_up_no_delivery_until_their_calls_fail() {
+    let mut writer = Writer::with_undelivered_write(12);
+    let mut called = [writer.calls_at(1), writer.calls_at(51)].concat();
+
+    // The first five calls never end.
+    called[5..].iter().for_each(|&peer| writer.succeeds(peer));
+    called.extend(writer.finish_calls());
+    assert_eq!(super::sorted(called), Vec::from_iter(1..=12));
 }
 
 #[test]
