@@ -114,10 +114,36 @@ pub fn cure_for_string(value: &[u8]) -> Option<&'static str> {
         Some("for a boolean, write on in lower case")
     } else if ["off", "false", "no"].into_iter().any(is_like) {
         Some("for a boolean, write off in lower case")
-    } else if word.starts_with(['{', '[']) && Json::parse(word).is_err() {
+    } else if is_meant_as_json(word) && Json::parse(word).is_err() {
         Some("for an object or a list, write valid JSON")
     } else {
         None
+    }
+}
+
+/// Whether the text begins like an object or a list. After a comment or a code fence a bracket is
+/// not enough, since INI files and Markdown have those too.
+fn is_meant_as_json(text: &str) -> bool {
+    let code = after_comments_and_fences(text);
+    let Some(members) = code.strip_prefix(['{', '[']) else { return false };
+
+    code.len() == text.len()
+        || after_comments_and_fences(members).starts_with('"')
+        || Json::parse(code.trim_end_matches(['`', '~'])).is_ok()
+}
+
+fn after_comments_and_fences(mut text: &str) -> &str {
+    loop {
+        text = text.trim_ascii_start();
+        let after = |end| text.split_once(end).map_or("", |(_, rest)| rest);
+
+        text = match text.as_bytes() {
+            [b'/', b'*', ..] => after("*/"),
+            [b'/', b'/', ..] | [b'#', ..] => after("\n"),
+            // A fence may name its language.
+            [b'`' | b'~', ..] => text[1..].trim_start_matches(char::is_alphanumeric),
+            _ => return text,
+        };
     }
 }
 

@@ -82,6 +82,43 @@ fn the_log_warns_once_of_each_string_that_looks_like_another_type() {
 }
 
 #[test]
+fn json_after_a_comment_or_a_fence_gets_a_warning_and_ordinary_text_gets_none() {
+    let meant_as_json = [
+        "// the sale\n{\"percent\": 5}",
+        "\u{feff}# one\r\n# two\r\n\r\n{\r\n  // three\r\n  \"percent\": 5,\r\n}\r\n",
+        "/* the\nsale */ [1, 2]",
+        "```json\n{\"percent\": 5}\n```\n",
+        "~~~\n// the sale\n[{\"percent\": 5}]\n~~~",
+        "`{}`",
+    ];
+    let ordinary = [
+        "#ff0000",
+        "//cdn.example/{\"a\"}",
+        "/* never closed {\"a\": 1}",
+        "# settings\n[server]\nport = 80",
+        "# Sale\n[Read on](/sale)",
+        "# Welcome\n{name}, it is good to see you",
+        "```sh\nls\n```",
+        "Send {\"percent\": 5}",
+    ];
+
+    let node = Node::alone(&[]);
+    let values = meant_as_json.iter().chain(&ordinary).enumerate();
+    for (number, value) in values.clone() {
+        node.write(&format!("flags/{number:02}"), value);
+    }
+    node.write("flags/z", "no");
+    assert_eq!(evaluate(&node, "", &[]).status, 200);
+    node.wait_for_log("flags/z");
+
+    for (number, value) in values {
+        let is_named = node.log().contains(&format!("flags/{number:02}"));
+        assert_eq!(is_named, meant_as_json.contains(value), "{value:?}");
+    }
+    assert_eq!(node.log().matches("write valid JSON").count(), meant_as_json.len());
+}
+
+#[test]
 fn all_flags_have_one_etag_on_every_pod_until_one_changes() {
     let cluster = Cluster::start(2, &[("FLAGS_PREFIX", "shop.")]);
     let [near, far] = [&cluster.nodes[0], &cluster.nodes[1]];
