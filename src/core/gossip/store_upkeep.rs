@@ -25,7 +25,8 @@ impl GossipState {
         };
 
         let mut rows = self.members.all().iter().filter(|peer| peer.node() == Some(node));
-        if rows.clone().any(|peer| !has_vote(&self.members, peer)) {
+        let has_left_during_call = rows.clone().next().is_none();
+        if has_left_during_call || rows.clone().any(|peer| !has_vote(&self.members, peer)) {
             return false;
         }
 

@@ -28,6 +28,7 @@ joining "a named pod queues behind those that are gone" gossip/calls.rs \
 joining "untried addresses are named" gossip/members.rs '=> member.staying_process().is_some()' '=> !member.is_unavailable()'
 joining "an answer from before the start is remembered" gossip/members.rs 'is_new && has_run_beside_us' 'is_new'
 joining "a pod that has left DNS passes for a guest" gossip/members.rs 'self.unlisted_peers.forget(member.address);' ''
+joining "a pod that has only joined is called after its drain" gossip/members.rs 'if is_leaving_pod &&' 'if false &&'
 joining "untried addresses take all slots" gossip/calls.rs 'in_doubt >= MAX_IN_DOUBT' 'false'
 
 joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_too_small(member, now_ms)' 'true'

@@ -254,6 +254,28 @@ fn a_pod_that_is_killed_before_dns_lists_it_costs_one_failed_call_and_holds_up_n
 }
 
 #[test]
+fn a_pod_that_drains_before_dns_lists_it_hands_its_writes_over_and_is_not_called_again() {
+    for (seed, pods) in seeds(12).zip([2, 3, 6].into_iter().cycle()) {
+        let mut simulator = behind_stale_dns(usual_settings(seed, pods));
+        simulator.freeze_serving_pods();
+        let pod = simulator.join();
+        simulator.run_for(3 * SECOND_US);
+        assert!((0..pods).all(|old| simulator.nodes[old].has_member(address_of(pod))));
+
+        // The value is too large for a push.
+        simulator.put(pod, "last", &[0; 20_000]);
+        simulator.drain(pod, 5 * SECOND_US);
+        time_until_us(&mut simulator, |simulator| !simulator.nodes[pod].is_up);
+        simulator.run_for(SECOND_US);
+        assert!((0..pods).all(|old| simulator.nodes[old].has_value("last")), "seed {seed}");
+
+        let failed_calls = simulator.counters.unreachable;
+        assert_eq!(delayed_writes(&mut simulator, Ready), 0);
+        assert_eq!(simulator.counters.unreachable, failed_calls, "seed {seed}");
+    }
+}
+
+#[test]
 fn the_tombstone_ttl_of_a_pod_that_has_joined_counts_as_soon_as_dns_lists_it() {
     let settings = Settings { tombstone_ttl_ms: 600_000, ..usual_settings(0, 8) };
     let mut simulator = behind_stale_dns(settings);
