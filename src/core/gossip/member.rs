@@ -373,6 +373,11 @@ impl Member {
         self.process.as_deref().filter(|process| self.is_alive() && !process.is_draining)
     }
 
+    /// The member's process, if it stays and holds entries for which this node has no room.
+    pub(super) fn process_with_excess(&self) -> Option<&Process> {
+        self.staying_process().filter(|process| process.is_in_stalemate && !process.has_given_all)
+    }
+
     /// Whether the member stays, and has said in our last call that it is full.
     pub(super) fn is_full(&self) -> bool {
         self.staying_process().is_some_and(|process| process.is_full)

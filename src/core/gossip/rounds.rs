@@ -135,9 +135,18 @@ impl Rounds {
 
     /// Takes the next free peer from the cycle. If no peer is free, the round ends.
     fn use_try(&mut self, members: &Members, calls: &OpenCalls, now_ms: u64) -> Option<SocketAddr> {
+        // After any write, a peer whose entries do not fit here is compared key by key, and in
+        // vain. So the node goes on resting toward that peer. With the whole interval as the pause,
+        // jitter would skip rounds at rest.
+        let pause_ms = self.max_interval_ms(members) / 2;
+
         let is_free = |peer: &SocketAddr| {
             members.get(*peer).is_some_and(|member| {
-                now_ms >= member.back_off.until_ms() && calls.has_room_for(member, Purpose::Round)
+                let excess = member.process_with_excess();
+                let rests_until_ms = excess.map_or(0, |process| process.responded_ms + pause_ms);
+
+                now_ms >= member.back_off.until_ms().max(rests_until_ms)
+                    && calls.has_room_for(member, Purpose::Round)
             })
         };
 

@@ -59,7 +59,10 @@ room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_qu
 
 # Large maps, and old groups.
 room_test "full maps are compared in one go" exchange/comparison.rs 'self.walk == Walk::Whole &&' 'false &&' exchange::full
-room "purged tombstones stay in the files" store/dirty.rs 'self.dropped_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
+room_test "full maps are compared in every round" gossip/rounds.rs '.max(rests_until_ms)' '' scenarios::full
+room "purged tombstones stay in the files" store/dirty.rs \
+    'self.dropped.revivable_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
+room_test "expired keys have the files rewritten" store/dirty.rs '!entry.is_ephemeral() || hid_unexpired_value' 'true' journal::churn
 mutation "an inherited version vector is sorted" src/core/exchange/isolation.rs \
     'let mut seen = store.vector_for_peer();' 'let mut seen = store.vector_for_peer(); seen.chunks_mut(32).for_each(|line| line.sort_by_key(|item| item.node));' \
     --test core_tests exchange::rejoining
