@@ -15,6 +15,8 @@ kind: Job
 metadata:
   name: my-shop-publish
 spec:
+  # Without a deadline, the Job waits for as long as its sidecar cannot copy the map. A deadline includes your program's own time.
+  # activeDeadlineSeconds: 180
   template:
     metadata:
       labels:
@@ -51,6 +53,9 @@ spec:
             - {name: DNS_CACHE_TIME, value: 30s}
             # Use the same size and the same memory limit as in the group's pods, because a guest copies the whole map.
             - {name: MAX_STORE_BYTES, value: 4MiB}
+            # Your program must not start with an empty map. This time is longer than the startup probe's, so a sidecar that cannot
+            # copy the map is restarted instead.
+            - {name: READY_TIMEOUT, value: 10m}
           resources:
             requests:
               cpu: 5m

@@ -14,7 +14,7 @@ kind: Job
 metadata:
   name: my-shop-publish
 spec:
-  # A sidecar that lacks the group's key never becomes ready, and Kubernetes restarts it for ever. This deadline fails the Job instead.
+  # A sidecar that cannot copy the map never becomes ready, and Kubernetes restarts it for ever. This deadline fails the Job instead.
   # It includes your program's own time, so raise it for a longer program.
   activeDeadlineSeconds: 180
   template:
@@ -54,6 +54,9 @@ spec:
             # Use the same size and the same memory limit as in the group's pods, because a guest copies the whole map.
             - {name: MAX_STORE_BYTES, value: 4MiB}
             - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
+            # Your program must not start with an empty map. This time is longer than the startup probe's, so a sidecar that cannot
+            # copy the map is restarted instead.
+            - {name: READY_TIMEOUT, value: 10m}
           volumeMounts:
             - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
           resources:

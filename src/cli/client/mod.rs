@@ -6,6 +6,7 @@ mod public;
 
 pub use self::http::ClientResponse;
 pub use self::public::{request, request_with};
+pub(super) use server_address::LOCALHOST;
 
 use self::http::{ClientRequest, Header, SHORT_TIMEOUT};
 use self::server_address::ServerAddress;

@@ -9,7 +9,7 @@ use crate::sys::health_socket;
 use socket2::{SockAddr, Socket};
 use std::fmt;
 use std::io::{self, ErrorKind};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 
@@ -17,6 +17,10 @@ const TCP_SETTINGS: &[&str] = &["CLIENT_PORT", "CLIENT_BIND"];
 
 /// The default of `CLIENT_PORT`.
 const DEFAULT_PORT: u16 = 80;
+
+/// `localhost` is never looked up, since the kubelet rewrites /etc/hosts when a container starts.
+pub const LOCALHOST: [IpAddr; 2] =
+    [IpAddr::V4(Ipv4Addr::LOCALHOST), IpAddr::V6(Ipv6Addr::LOCALHOST)];
 
 pub enum ServerAddress {
     Tcp(SocketAddr),
@@ -59,7 +63,7 @@ impl ServerAddress {
         }
 
         let authority = server.strip_prefix("http://").unwrap_or(server).trim_end_matches('/');
-        let addresses = authority.to_socket_addrs().map_err(|error| match error.kind() {
+        let addresses = addresses_of(authority).map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => invalid_server(server),
             _ => failed(format!("--server {server:?}: {error}")),
         })?;
@@ -126,6 +130,13 @@ impl fmt::Display for ServerAddress {
             Self::Tcp(address) => address.fmt(f),
             Self::Unix(path) => path.fmt(f),
         }
+    }
+}
+
+fn addresses_of(authority: &str) -> io::Result<Vec<SocketAddr>> {
+    match authority.strip_prefix("localhost:").map(str::parse) {
+        Some(Ok(port)) => Ok(LOCALHOST.map(|ip| SocketAddr::new(ip, port)).into()),
+        _ => Ok(authority.to_socket_addrs()?.collect()),
     }
 }
 

@@ -293,6 +293,9 @@ pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 }
 
 pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+    // This is asked first, since keys that arrive during the scan may be missed.
+    let may_lack_keys = client.get("/problems")?.header("Has-Map").is_some();
+
     let skips_defaults = client.command_line().has("no-defaults");
     let mut found_any = false;
     scan(client, prefix, &mut |_, line| {
@@ -302,6 +305,10 @@ pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
         }
         print(line.to_export_line().as_bytes())
     })?;
+
+    if may_lack_keys {
+        note("the export may be incomplete: the sidecar may lack keys that other pods have or had");
+    }
 
     // Whoever types `export FILE`, as for `import`, must not believe to have a backup.
     if !found_any && !prefix.is_empty() {

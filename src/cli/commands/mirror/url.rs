@@ -1,10 +1,11 @@
 //! `--reload-url`: tells a program to reload by an HTTP POST, as Prometheus expects at `/-/reload`.
 
 use super::watchdog::{HookResult, Watchdog};
+use crate::cli::client::LOCALHOST;
 use crate::cli::error::{CommandResult, usage};
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Take, Write};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr, TcpStream};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// On loopback, connecting takes this long only if the program accepts no connections.
@@ -43,7 +44,7 @@ impl<'a> ReloadUrl<'a> {
             _ => (authority, 80),
         };
         let ips = match host {
-            "localhost" => vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
+            "localhost" => LOCALHOST.into(),
             _ => vec![host.trim_matches(['[', ']']).parse().ok().filter(IpAddr::is_loopback)?],
         };
 
