@@ -41,11 +41,10 @@ macro_rules! problem_kinds {
 problem_kinds! {
     NotListed {
         name: "not_listed",
-        remedy: "if the cluster's domain is not cluster.local, patch both DNS names as under \
-                 Another cluster domain in deploy/README.md, or set clusterDomain in the chart; \
-                 the Service must exist in this namespace, be headless, select this pod and set \
+        remedy: "the Service must exist in this namespace, be headless, select this pod and set \
                  publishNotReadyAddresses; the pod must use the cluster's DNS, so its dnsPolicy \
-                 must be ClusterFirst, or with hostNetwork ClusterFirstWithHostNet",
+                 must be ClusterFirst, or with hostNetwork ClusterFirstWithHostNet; the name \
+                 must be in the cluster's domain",
     }
     NotHeadless {
         name: "not_headless",

@@ -11,8 +11,8 @@ use super::state::{Node, wall_ms};
 use super::warnings::{describe_missing_keys, describe_offset};
 use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
-use crate::config::Host;
 use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, Member, Members};
+use crate::sys::sync::lock;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A change that has been due for this long, and is not on disk, is a problem.
@@ -167,7 +167,7 @@ impl Inspection<'_> {
     fn not_listed(&self) -> Option<Symptom> {
         let config = &self.node.config;
         let discovery = &self.members.discovery;
-        let names = join_names(&config.service);
+        let names = join_names(&lock(&self.node.dns_names)[..config.service.len()]);
 
         if let Some(ip) = config.pod_ip.filter(|_| discovery.omits_us()) {
             let seen = format!("DNS does not list {ip} under {names}");
@@ -194,7 +194,7 @@ impl Inspection<'_> {
             return None;
         }
 
-        let names = join_names(&self.node.config.ready_service);
+        let names = join_names(&lock(&self.node.dns_names)[self.node.config.service.len()..]);
         let seen = format!(
             "READY_DNS_NAME lists nobody under {names}, so a roll-out can lose the map: either \
              that Service is missing or misspelt, or no pod's application is ready"
@@ -211,10 +211,9 @@ impl Inspection<'_> {
 
     fn dns_failing(&self) -> Option<Symptom> {
         let discovery = &self.members.discovery;
-        let config = &self.node.config;
-        for (index, host) in config.service.iter().chain(&config.ready_service).enumerate() {
+        for (index, name) in lock(&self.node.dns_names).iter().enumerate() {
             if let Some(since_ms) = discovery.failing_since_ms(index) {
-                let seen = format!("look-ups of {} fail", host.name);
+                let seen = format!("look-ups of {name} fail");
                 return Some(self.problem_once_lasting(since_ms, seen));
             }
         }
@@ -383,8 +382,8 @@ fn describe_wait(ms: u64) -> String {
     }
 }
 
-fn join_names(hosts: &[Host]) -> String {
-    join_abridged(&mut hosts.iter().map(|host| host.name.clone()))
+fn join_names(names: &[String]) -> String {
+    join_abridged(&mut names.iter().cloned())
 }
 
 fn is_refusing(member: &Member) -> bool {

@@ -82,6 +82,17 @@ impl SearchOrder {
     }
 }
 
+/// The search list, in lower case and without final dots.
+pub fn search_domains(resolv_conf: impl Read) -> Vec<String> {
+    let mut domains = Vec::new();
+    visit_lines(resolv_conf, &mut |mut words| {
+        if words.next() == Some("search") {
+            domains = words.map(|word| word.trim_end_matches('.').to_ascii_lowercase()).collect();
+        }
+    });
+    domains
+}
+
 pub fn is_in_hosts_file(hosts: impl Read, name: &str) -> bool {
     let mut is_listed = false;
     visit_lines(hosts, &mut |mut words| {

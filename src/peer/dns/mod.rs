@@ -3,22 +3,25 @@
 //! the combined list of both settings.
 
 mod resolver;
+mod cluster_domain;
 mod system;
 mod etc_files;
 mod nameserver_set;
 mod nameservers;
 mod message;
 
+pub use cluster_domain::ClusterDomain;
 pub use resolver::Resolver;
 pub use system::Platform;
 
 use crate::config::Host;
 use crate::core::gossip::{Event, Resolution};
 use crate::node::{Counter, Node};
+use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use system::OperatingSystem;
 
@@ -28,6 +31,7 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Starts a thread for each name, so that a look-up that hangs delays no other name.
 pub fn start(node: &Arc<Node>) -> io::Result<()> {
+    let domain = Arc::new(Mutex::new(cluster_domain()));
     let hosts = node.config.service.iter().chain(&node.config.ready_service);
     for (name_index, host) in hosts.enumerate() {
         if let Some(address) = literal_address(host) {
@@ -35,10 +39,15 @@ pub fn start(node: &Arc<Node>) -> io::Result<()> {
         } else {
             let node = node.clone();
             let host = host.clone();
-            supervise("resolve", move || keep_resolving(&node, name_index, &host))?;
+            let domain = domain.clone();
+            supervise("resolve", move || keep_resolving(&node, name_index, &host, &domain))?;
         }
     }
     Ok(())
+}
+
+pub fn cluster_domain() -> ClusterDomain {
+    ClusterDomain::new(Arc::new(OperatingSystem))
 }
 
 /// All addresses of a host, or why they are unknown.
@@ -63,12 +72,21 @@ fn literal_address(host: &Host) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, host.port))
 }
 
-fn keep_resolving(node: &Node, name_index: usize, host: &Host) {
+fn keep_resolving(node: &Node, name_index: usize, host: &Host, domain: &Mutex<ClusterDomain>) {
     let is_ready_name = name_index >= node.config.service.len();
     let mut resolver = Resolver::new(&host.name, host.port, Arc::new(OperatingSystem));
-    let mut log = LookUpLog { name: &host.name, warned_at: None, has_worked: false };
+    let mut log = LookUpLog { name: host.name.clone(), warned_at: None, has_worked: false };
 
     loop {
+        let is_listed = node.state().members.discovery.lists_us();
+        let name = lock(domain).real_name(&host.name, is_listed);
+        if name != log.name {
+            log::info!("{} stands for {name} in this cluster", host.name);
+            resolver = Resolver::new(&name, host.port, Arc::new(OperatingSystem));
+            lock(&node.dns_names)[name_index].clone_from(&name);
+            log.name = name;
+        }
+
         let own_ip = node.advertise_address.get().map(SocketAddr::ip);
         let record = &mut |resolution| record_look_up(node, name_index, resolution);
         match resolver.look_up(own_ip, record) {
@@ -116,17 +134,17 @@ fn could_list_this_pod(node: &Node, addresses: &[SocketAddr]) -> bool {
 }
 
 /// Logs that the look-ups of one name fail, and when they work again.
-struct LookUpLog<'a> {
-    name: &'a str,
+struct LookUpLog {
+    name: String,
     /// The uptime at the latest warning, until a look-up succeeds.
     warned_at: Option<Duration>,
     has_worked: bool,
 }
 
-impl LookUpLog<'_> {
+impl LookUpLog {
     fn note_success(&mut self, address_count: usize) {
         if self.warned_at.take().is_some() {
-            let name = self.name;
+            let name = &self.name;
             let again = if self.has_worked { " again" } else { "" };
             log::info!(
                 "look-up of SERVICE_DNS_NAME works{again}: {name}: {address_count} addresses"

@@ -5,7 +5,7 @@ use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use std::fs::File;
 use std::io::{self, Read};
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -27,6 +27,11 @@ pub trait Platform: Send + Sync {
             Ok(file) => Box::new(file),
             Err(_) => Box::new(io::empty()),
         }
+    }
+
+    /// The address of the Kubernetes API server, which the kubelet tells every container.
+    fn api_server(&self) -> Option<IpAddr> {
+        std::env::var("KUBERNETES_SERVICE_HOST").ok()?.parse().ok()
     }
 
     /// The port of the nameservers.
