@@ -82,6 +82,11 @@ problem_kinds! {
                  selects only pods with a running sidecar; if the peer's node is dead, remove its \
                  pod with kubectl delete pod --force",
     }
+    Proxied {
+        name: "proxied",
+        remedy: "exclude PEER_PORT from the service mesh: add the component deploy/mesh, or set \
+                 mesh in the Helm chart",
+    }
     SlowLink {
         name: "slow_link",
         remedy: "a large transfer is saturating a slow network link; wait until it has ended, or \

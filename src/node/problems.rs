@@ -147,6 +147,7 @@ impl Inspection<'_> {
             ProblemKind::Refused => self.refused(),
             ProblemKind::KeysMissing => self.keys_missing(),
             ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
+            ProblemKind::Proxied => self.node.proxy_warning.text().map(Symptom::Pending),
             ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::ClockOffset => self.clock_fault.map(describe_clock_fault),
             ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Symptom::Problem),
