@@ -18,7 +18,7 @@ pub use crate::core::disk::{BadJournal, Rejection, is_journal, is_snapshot, read
 pub use crate::core::gossip::dns_lag_ms;
 pub use crate::core::store::cost_of;
 pub use crate::node::Secrets;
-pub use crate::peer::dns::{cluster_domain, look_up_once};
+pub use crate::peer::dns::{look_up_once, real_name};
 
 /// Serves until a signal asks the process to exit. `on_ready` is called once the node is ready,
 /// with the ports that it has got.

@@ -10,8 +10,8 @@ use crate::core::store::{ClockStep, Entry, key_hash};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::logger::abridged;
 use crate::sys::sync::lock;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, OnceLock};
+use std::net::SocketAddr;
+use std::sync::Mutex;
 
 /// How long a single event stays a problem: long enough for any scrape to see it.
 pub const INCIDENT_LASTS_MS: u64 = 60_000;
@@ -81,31 +81,6 @@ impl FlagWarnings {
              string{ending}",
             abridged(flag.key())
         );
-    }
-}
-
-/// Warns once that a proxy in this pod hides the callers' addresses, so that no new pod can join.
-#[derive(Default)]
-pub struct ProxyWarning(OnceLock<String>);
-
-impl ProxyWarning {
-    pub fn check(&self, pod_ip: IpAddr, caller: IpAddr) {
-        if !caller.is_loopback() || pod_ip.is_loopback() {
-            return;
-        }
-
-        self.0.get_or_init(|| {
-            let text = format!(
-                "peers call through a proxy at {caller}, so replicas=ready can miss new pods; {}",
-                ProblemKind::Proxied.remedy()
-            );
-            log::warn!("{text}");
-            text
-        });
-    }
-
-    pub fn text(&self) -> Option<String> {
-        self.0.get().cloned()
     }
 }
 

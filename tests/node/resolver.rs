@@ -6,6 +6,8 @@
 #[path = "../faults/dns.rs"]
 mod server;
 
+mod cluster_domain;
+
 use crate::support::{eventually, free_port, fresh_ips, same};
 use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unconfirmed, Unknown};
 use gossip_sidecar::{Platform, Resolver};
@@ -35,6 +37,7 @@ struct Machine {
     system: Mutex<Vec<IpAddr>>,
     system_delay: Mutex<Duration>,
     system_calls: AtomicUsize,
+    api_server: Mutex<Option<IpAddr>>,
 }
 
 impl Platform for Machine {
@@ -51,6 +54,10 @@ impl Platform for Machine {
             self.resolv_conf.lock().unwrap().clone()
         };
         Box::new(Cursor::new(text))
+    }
+
+    fn api_server(&self) -> Option<IpAddr> {
+        *self.api_server.lock().unwrap()
     }
 
     fn dns_port(&self) -> u16 {

@@ -9,7 +9,7 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandError, CommandResult, ErrorCause, failed, usage};
 use crate::cli::output::{note, print};
 use crate::config::{Config, Host};
-use crate::daemon::{cluster_domain, dns_lag_ms, look_up_once};
+use crate::daemon::{dns_lag_ms, look_up_once, real_name};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -61,9 +61,8 @@ fn ask_every_pod(line: &CommandLine, service: &str) -> CommandResult<Vec<AskedPo
     let port = config.metrics_addresses.first().map_or(USUAL_METRICS_PORT, SocketAddr::port);
 
     let mut hosts = parse_hosts(service, port)?;
-    let mut domain = cluster_domain();
     for host in &mut hosts {
-        host.name = domain.real_name(&host.name, false);
+        host.name = real_name(&host.name, false);
     }
     let lag = dns_lag(&hosts, &config);
 

@@ -7,7 +7,7 @@
 //! But some clusters' DNS serves only `cluster.local`, whatever their kubelet says. So the domain is
 //! tested with a name that every cluster has, that of its API server.
 
-use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file, search_domains};
+use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
 use crate::peer::dns::nameserver_set::NameserverSet;
 use crate::peer::dns::nameservers::Family;
 use crate::peer::dns::system::Platform;
@@ -22,7 +22,7 @@ const MAX_FIRST_TEST: Duration = Duration::from_secs(2);
 
 pub struct ClusterDomain {
     platform: Arc<dyn Platform>,
-    search_domains: Vec<String>,
+    search_list: Vec<String>,
     /// The more likely domain at the last test.
     choice: Option<(String, DomainEvidence)>,
 }
@@ -40,8 +40,8 @@ enum DomainEvidence {
 
 impl ClusterDomain {
     pub fn new(platform: Arc<dyn Platform>) -> Self {
-        let search_domains = search_domains(platform.open("/etc/resolv.conf"));
-        Self { platform, search_domains, choice: None }
+        let search_list = SearchOrder::read(platform.open("/etc/resolv.conf"), ".").search_list;
+        Self { platform, search_list, choice: None }
     }
 
     /// The name to look up in place of the `written` one. Each call asks DNS anew, until a domain is
@@ -59,12 +59,12 @@ impl ClusterDomain {
 
     /// The name without `cluster.local`, and the kubelet's domain, if that may replace it.
     fn split(&self, written: &str) -> Option<(String, String)> {
-        let (namespace, kubelets_domain) = self.search_domains.first()?.split_once(".svc.")?;
+        let (namespace, kubelets_domain) = self.search_list.first()?.split_once(".svc.")?;
         let usual_search_domain = format!("{namespace}.svc.{USUAL_DOMAIN}");
 
         let name = written.trim_end_matches('.').to_ascii_lowercase();
         let service = name.strip_suffix(&usual_search_domain)?.strip_suffix('.')?;
-        let is_meant_as_written = self.search_domains.contains(&usual_search_domain)
+        let is_meant_as_written = self.search_list.contains(&usual_search_domain)
             || is_in_hosts_file(self.platform.open("/etc/hosts"), written);
 
         let stem = format!("{service}.{namespace}.svc.");

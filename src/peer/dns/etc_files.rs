@@ -30,6 +30,8 @@ const MAX_LINE_BYTES: u64 = 8 * 1024;
 pub struct SearchOrder {
     /// The name on its own and within each search domain, in DNS wire format.
     pub full_names: Vec<Vec<u8>>,
+    /// In lower case, and without final dots.
+    pub search_list: Vec<String>,
     pub servers: Vec<IpAddr>,
     /// How long each server may take to answer a question.
     pub timeout: Duration,
@@ -37,9 +39,8 @@ pub struct SearchOrder {
 
 impl SearchOrder {
     pub fn read(resolv_conf: impl Read, name: &str) -> Self {
-        let is_absolute = name.ends_with('.');
         let mut servers = Vec::new();
-        let mut domains = Vec::new();
+        let mut search_list = Vec::new();
         let mut ndots = DEFAULT_NDOTS;
         let mut timeout_secs = DEFAULT_TIMEOUT_SECS;
 
@@ -49,8 +50,9 @@ impl SearchOrder {
                     servers.push(ip);
                 }
             }
-            Some("search" | "domain") if !is_absolute => {
-                domains = words.map(str::to_owned).collect();
+            Some("search" | "domain") => {
+                search_list =
+                    words.map(|word| word.trim_end_matches('.').to_ascii_lowercase()).collect();
             }
             Some("options") => {
                 for option in words {
@@ -69,6 +71,9 @@ impl SearchOrder {
             servers.push(Ipv4Addr::LOCALHOST.into());
         }
 
+        let is_absolute = name.ends_with('.');
+        let mut domains = if is_absolute { Vec::new() } else { search_list.clone() };
+
         // The domain "." stands for the name on its own, which is tried either first or last.
         let dots = name.split('.').count() - 1;
         let root_index = if dots >= ndots { 0 } else { domains.len() };
@@ -78,19 +83,8 @@ impl SearchOrder {
 
         let (min_secs, max_secs) = TIMEOUT_RANGE_SECS.into_inner();
         let timeout = Duration::from_secs(timeout_secs.clamp(min_secs, max_secs));
-        Self { full_names, servers, timeout }
+        Self { full_names, search_list, servers, timeout }
     }
-}
-
-/// The search list, in lower case and without final dots.
-pub fn search_domains(resolv_conf: impl Read) -> Vec<String> {
-    let mut domains = Vec::new();
-    visit_lines(resolv_conf, &mut |mut words| {
-        if words.next() == Some("search") {
-            domains = words.map(|word| word.trim_end_matches('.').to_ascii_lowercase()).collect();
-        }
-    });
-    domains
 }
 
 pub fn is_in_hosts_file(hosts: impl Read, name: &str) -> bool {

@@ -21,7 +21,7 @@ use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use system::OperatingSystem;
 
@@ -31,7 +31,6 @@ const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Starts a thread for each name, so that a look-up that hangs delays no other name.
 pub fn start(node: &Arc<Node>) -> io::Result<()> {
-    let domain = Arc::new(Mutex::new(cluster_domain()));
     let hosts = node.config.service.iter().chain(&node.config.ready_service);
     for (name_index, host) in hosts.enumerate() {
         if let Some(address) = literal_address(host) {
@@ -39,15 +38,17 @@ pub fn start(node: &Arc<Node>) -> io::Result<()> {
         } else {
             let node = node.clone();
             let host = host.clone();
-            let domain = domain.clone();
-            supervise("resolve", move || keep_resolving(&node, name_index, &host, &domain))?;
+            supervise("resolve", move || keep_resolving(&node, name_index, &host))?;
         }
     }
     Ok(())
 }
 
-pub fn cluster_domain() -> ClusterDomain {
-    ClusterDomain::new(Arc::new(OperatingSystem))
+/// See [`ClusterDomain::real_name`]. All names share one test of the domain.
+pub fn real_name(written: &str, is_pod_listed: bool) -> String {
+    static DOMAIN: LazyLock<Mutex<ClusterDomain>> =
+        LazyLock::new(|| Mutex::new(ClusterDomain::new(Arc::new(OperatingSystem))));
+    lock(&DOMAIN).real_name(written, is_pod_listed)
 }
 
 /// All addresses of a host, or why they are unknown.
@@ -72,14 +73,14 @@ fn literal_address(host: &Host) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, host.port))
 }
 
-fn keep_resolving(node: &Node, name_index: usize, host: &Host, domain: &Mutex<ClusterDomain>) {
+fn keep_resolving(node: &Node, name_index: usize, host: &Host) {
     let is_ready_name = name_index >= node.config.service.len();
     let mut resolver = Resolver::new(&host.name, host.port, Arc::new(OperatingSystem));
     let mut log = LookUpLog { name: host.name.clone(), warned_at: None, has_worked: false };
 
     loop {
         let is_listed = node.state().members.discovery.lists_us();
-        let name = lock(domain).real_name(&host.name, is_listed);
+        let name = real_name(&host.name, is_listed);
         if name != log.name {
             log::info!("{} stands for {name} in this cluster", host.name);
             resolver = Resolver::new(&name, host.port, Arc::new(OperatingSystem));
