@@ -85,7 +85,7 @@ problem_kinds! {
     Proxied {
         name: "proxied",
         remedy: "exclude PEER_PORT from the service mesh: add the component deploy/mesh, or set \
-                 mesh in the Helm chart",
+                 mesh.enabled in the Helm chart",
     }
     SlowLink {
         name: "slow_link",

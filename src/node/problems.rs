@@ -8,7 +8,7 @@ use super::members::join_abridged;
 use super::memory::Shortage;
 use super::room::describe_larger_pod;
 use super::state::{Node, wall_ms};
-use super::warnings::{describe_missing_keys, describe_offset};
+use super::warnings::{describe_missing_keys, describe_offset, describe_proxy};
 use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
 use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, Member, Members};
@@ -147,7 +147,9 @@ impl Inspection<'_> {
             ProblemKind::Refused => self.refused(),
             ProblemKind::KeysMissing => self.keys_missing(),
             ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
-            ProblemKind::Proxied => self.node.proxy_warning.text().map(Symptom::Pending),
+            ProblemKind::Proxied if self.node.is_proxied.load(Relaxed) => {
+                Some(Symptom::Pending(describe_proxy()))
+            }
             ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
             ProblemKind::ClockOffset => self.clock_fault.map(describe_clock_fault),
             ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Symptom::Problem),

@@ -202,6 +202,12 @@ pub fn describe_missing_keys(cause: Cause) -> String {
     format!("keys may be missing: this pod became ready {circumstance}")
 }
 
+/// What the log and the note `proxied` say.
+pub fn describe_proxy() -> String {
+    let remedy = ProblemKind::Proxied.remedy();
+    format!("peers call through a proxy in this pod, so replicas=ready can miss new pods; {remedy}")
+}
+
 /// Without this line, the loss of all pods would read like a healthy start.
 pub fn log_empty_start(ready: Ready, keys: usize) {
     let has_joined_group = matches!(ready, Ready::CaughtUp | Ready::CaughtUpDegraded);

@@ -111,6 +111,28 @@ fn a_pod_with_the_map_does_not_mention_a_peer_that_has_only_just_left() {
     assert_eq!((stdout(&output), stderr(&output)), ("no problems\n".into(), String::new()));
 }
 
+/// All calls here come from loopback, as they do from the proxy of a mesh.
+#[test]
+fn a_pod_whose_peers_call_from_loopback_names_the_mesh_once_and_passes() {
+    for (pod_ip, mentions) in [("192.0.2.1", 1), ("127.0.0.9", 0), ("", 0)] {
+        let addresses = Cluster::addresses(2);
+        let mut pod = addresses.start(0, &[("MY_POD_IP", pod_ip), ("DRAIN_TIMEOUT", "0s")]);
+        let caller = addresses.start(1, &[]);
+        for key in 0..3 {
+            let target = format!("/map/{key}?replicas=1&wait=1m");
+            assert_eq!(caller.request("PUT", &target, b"").status, 201);
+        }
+
+        assert_recovers(&pod);
+        let notes = stderr(&run_client(&pod, &["check"], b""));
+        assert_eq!(notes.matches("deploy/mesh").count(), mentions, "{pod_ip}: {notes}");
+
+        pod.signal("TERM");
+        pod.wait_for_end();
+        assert_eq!(pod.log().matches("deploy/mesh").count(), mentions, "{pod_ip}");
+    }
+}
+
 #[test]
 fn a_peer_that_stays_unreachable_counts_until_it_responds() {
     let addresses = Cluster::addresses(2);
