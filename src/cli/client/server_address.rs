@@ -150,6 +150,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn localhost_is_both_loopback_addresses_whatever_the_hosts_file_says() {
+        let both = ["127.0.0.1:4747", "[::1]:4747"].map(|address| address.parse().unwrap());
+        assert_eq!(addresses_of("localhost:4747").unwrap(), both);
+        assert_eq!(addresses_of("localhost:web").unwrap_err().kind(), ErrorKind::InvalidInput);
+    }
+
+    #[test]
     fn only_a_refusal_on_the_default_port_names_the_port_of_dev() {
         let names_dev = |address, kind: ErrorKind| {
             ServerAddress::Tcp(address).describe_failure(&kind.into()).contains(DEV_PORT)

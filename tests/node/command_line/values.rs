@@ -198,7 +198,7 @@ fn what_is_exported_can_be_imported() {
     let before = from.count("nGoodHttpReqs");
     let exported = stdout_of(&from, &["export"]);
     assert_eq!(exported.lines().count(), 1_503);
-    assert_eq!(from.count("nGoodHttpReqs") - before, 3, "two pages and these statistics");
+    assert_eq!(from.count("nGoodHttpReqs") - before, 4, "the problems, two pages and /stats");
     assert!(!exported.contains("version") && !exported.contains("origin"), "no versions");
 
     // Blank lines between the records are ignored.

@@ -35,3 +35,6 @@ joining "a stalled pod is awaited" gossip/confirmations.rs '!self.is_too_small(m
 joining "a degraded pod counts as stalled" exchange/conclusions.rs 'peer_map_status == Some(MapStatus::Starting)' 'peer_is_starting'
 joining "a pod counts as stalled by an old answer" gossip/confirmations.rs 'call.revision >= self.revision &&' ''
 joining "a pod counts as stalled by its word alone" gossip/confirmations.rs '&& !self.members.may_be_serving(member, now_ms)' ''
+
+joining "a guest does not outwait the DNS cache" gossip/lifecycle.rs 'return members.discovery.is_cache_time_declared()' 'return false'
+joining "guests take themselves for the group" gossip/lifecycle.rs '= !self.is_guest_by_dns(members)' '= true'

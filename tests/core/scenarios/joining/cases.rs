@@ -203,6 +203,48 @@ fn a_pod_that_has_its_map_from_a_draining_pod_confirms_writes_at_once() {
 }
 
 #[test]
+fn guests_right_after_a_roll_out_outwait_the_dns_cache_at_any_address() {
+    for (pods, has_old_addresses) in [(1, false), (2, false), (1, true), (2, true)] {
+        let mut group = Group::new(usual_settings(0, pods));
+        group.simulator.put(0, "key", b"value");
+        group.start_pods(pods);
+        (0..pods).for_each(|old| group.terminate(old));
+        group.run_for(2 * CACHE_US);
+
+        let simulator = &mut group.simulator;
+        let guests: Vec<usize> = (0..pods).map(|_| simulator.visit(Role::Guest)).collect();
+        let listed = if has_old_addresses { guests.clone() } else { Vec::from_iter(0..pods) };
+        for &guest in &guests {
+            simulator.nodes[guest].cached_answer =
+                Some(listed.iter().copied().map(address_of).collect());
+        }
+        simulator.run_for(CACHE_US);
+        assert!(!guests.iter().any(|&guest| simulator.nodes[guest].is_ready()), "{listed:?}");
+
+        for guest in guests {
+            simulator.nodes[guest].cached_answer = None;
+            assert!(start_us(simulator, guest) < 2 * SECOND_US);
+            assert!(simulator.nodes[guest].has_value("key"), "{listed:?}");
+        }
+    }
+}
+
+#[test]
+fn a_guest_that_reaches_nobody_waits_no_longer_than_the_declared_cache_time() {
+    for (declares_dns_cache, wait_s) in [(true, 35), (false, 10)] {
+        let mut simulator =
+            behind_stale_dns(Settings { declares_dns_cache, ..usual_settings(0, 1) });
+        let guest = simulator.visit(Role::Guest);
+        simulator.partition(&[guest]);
+
+        simulator.run_for((wait_s - 1) * SECOND_US);
+        assert!(!simulator.nodes[guest].is_ready());
+        simulator.run_for(2 * SECOND_US);
+        assert!(simulator.nodes[guest].degraded_cause().is_some());
+    }
+}
+
+#[test]
 fn a_pod_that_only_calls_us_confirms_nothing() {
     let mut simulator = behind_stale_dns(usual_settings(0, 1));
     let pod = simulator.join();
