@@ -4,7 +4,7 @@
 #
 # Usage: rewind.sh TIME KEY <LOG    TIME is in UTC, such as 2026-11-22T13:00:00. A KEY that ends in * stands for a prefix.
 #
-# The lines may come in any order and repeatedly, behind a prefix, or as strings in JSON.
+# The lines may be logfmt or JSON, and may come in any order and repeatedly, behind a prefix, or wrapped in a collector's JSON.
 set -eu
 usage='usage: rewind.sh TIME KEY <LOG'
 time=${1?$usage}
@@ -25,20 +25,40 @@ grep -aE "$messages" | jq --null-input --raw-output --rawfile log /dev/stdin \
     # Of two fields with one name the first counts, since collectors append their own.
     def fields: [" " + . | scan(field) | {(.[0]): (.[1] | unquoted)}] | reverse | add;
 
-    # The strings of a piece of JSON, which may be one line of an indented document.
-    def json_strings: [fromjson?] as $whole | if $whole == [] then scan(quoted) | [fromjson?] else $whole end | .. | strings;
+    def is_about_changes: type == "string" and test("\\A\($messages)\\z");
+
+    # In both formats, `rest` is set if the line is cut off.
+    def logfmt_line: "(?<logfmt>ts=\\S+ level=\\w+ msg=(?<msg>\(quoted))(?:(?! ts=)\(field))*)(?<rest> \\w+(?:=|\\s*$))?";
+    def json_line: "(?<json>\\{\"time\":\(quoted),\"severity\":\(quoted),\"message\":\(quoted)(?:,\(quoted):(?:\(quoted)|\\d+))*)(?<closed>\\})?";
+
+    # A collector may have a severity too, and a whole line of the sidecar as its message.
+    def is_json_line: (.message | is_about_changes)
+        or (.severity and (.message | type == "string" and (test("\\A[^\"]*(ts=\\S+ level=|\\{\")") | not)));
 
     # A line of the sidecar is never unwrapped further, since its strings come from clients, who could forge lines there.
-    # `rest` is the start of a field that is cut off.
     def sidecar_lines:
-        if test("ts=\\S+ level=\\w+ msg=\"") then
-            capture("(?<whole>ts=\\S+ level=\\w+ msg=(?<msg>\(quoted))(?:(?! ts=)\(field))*)(?<rest> \\w+(?:=|\\s*$))?"; "g")
-            | if .msg | test("^\"\($messages)\"$") then (.whole | fields) + {rest} else "about something else" end
-        else json_strings | split("\n")[] | select(test($messages)) | sidecar_lines end;
+        if type == "object" and is_json_line then
+            if .message | is_about_changes | not then "about something else"
+            elif .time | type == "string" then . + {ts: .time, msg: .message}
+            else "taken apart" end
+        elif type != "string" then .[]? | sidecar_lines
+        else split("\n")[] | select(test($messages)) | [fromjson?] as $whole | [capture("\(logfmt_line)|\(json_line)"; "g")] as $found
+            | if $whole != [] then $whole | sidecar_lines
+            elif $found == [] and test("\"message\":\\s*\"\($messages)\"") then "taken apart"
+            # This may be one line of an indented document.
+            elif $found == [] then [scan(quoted) | [fromjson?]] | sidecar_lines
+            else $found[]
+                | if .json then (.json + "}" | fromjson) + {rest: (.closed | not)} | sidecar_lines
+                elif .msg[1:-1] | is_about_changes then (.logfmt | fields) + {rest}
+                else "about something else" end
+            end
+        end;
+
+    def is_unreadable: any(.lines[]; . == "taken apart") or (.lines == [] and (.text | test("\"\($messages)\\\\*\"")));
 
     def read_log:
         [$log | split("\n")[] | {text: ., lines: [sidecar_lines]}]
-        | refuse(first(.[] | select(.lines == []) | .text | select(test("\"\($messages)\\\\*\"")))
+        | refuse(first(.[] | select(is_unreadable) | .text)
             | "cannot read \(.[:200] | tojson): give whole lines of the sidecar, as they are or as strings in JSON")
         | map(.lines[] | objects);
 

@@ -1,78 +1,62 @@
-//! Formats the log line for a client's write or deletion of a key under a prefix of `LOG_CHANGES`.
-//!
-//! The fields are logfmt. Text from a client is always a JSON string, so that no value can forge a
-//! field or a line, and a script gets the exact bytes back.
+//! The fields of the log line for a write or deletion of a key under a prefix of `LOG_CHANGES`.
 
-use crate::api::encoding::{Sink, base64, leading_text};
-use crate::api::json;
-use crate::api::unprintable::is_invisible;
+use crate::api::encoding::{base64, leading_text};
+use crate::api::log_fields::LogValue::{self, Number, Text, Word};
 use crate::core::store::{Entry, LocalChange, Version};
 
 /// A longer value is cut.
 const MAX_VALUE_BYTES: usize = 1024;
 
-/// The fields that describe a change. `previous` is the version of the key's change before it.
-pub fn describe(change: &LocalChange<'_>, previous: Option<Version>) -> String {
+/// Takes a field's name and value.
+type AddField<'a> = &'a mut dyn FnMut(&str, LogValue<'_>);
+
+/// Adds the fields of a change. `previous` is the version of the key's change before it.
+pub fn describe(add: AddField<'_>, change: &LocalChange<'_>, previous: Option<Version>) {
     let &LocalChange { old, new, now_ms, .. } = change;
-    let message = if new.is_tombstone() { "key deleted" } else { "key written" };
-    let mut line = format!("msg=\"{message}\" key={} version={}", quoted(new.key()), new.version);
+    add("key", Text(new.key()));
+    add("version", Word(&new.version));
 
     if let Some(previous) = previous {
-        write!(line, " previous={previous}");
+        add("previous", Word(&previous));
     }
-    write_value(&mut line, "new", new, now_ms);
+    add_value(add, "new", new, now_ms);
     if let Some(old) = old {
-        write_value(&mut line, "old", old, now_ms);
+        add_value(add, "old", old, now_ms);
     }
-    line
 }
 
-/// Appends the entry's value and time to live, in fields whose names begin with `name`. Appends
-/// nothing for a tombstone.
-fn write_value(line: &mut String, name: &str, entry: &Entry, now_ms: u64) {
+/// Adds the entry's value and time to live, in fields whose names begin with `name`. Adds nothing
+/// for a tombstone.
+fn add_value(add: AddField<'_>, name: &str, entry: &Entry, now_ms: u64) {
     let Some(value) = entry.value() else { return };
 
     match leading_text(value, MAX_VALUE_BYTES) {
-        Some(text) => write!(line, " {name}={}", quoted(text)),
+        Some(text) => add(name, Text(text)),
         None => {
-            write!(line, " {name}_base64=\"");
-            base64::encode(line, &value[..value.len().min(MAX_VALUE_BYTES)]);
-            line.push('"');
+            let mut encoded = String::new();
+            base64::encode(&mut encoded, &value[..value.len().min(MAX_VALUE_BYTES)]);
+            add(&format!("{name}_base64"), Text(&encoded));
         }
     }
 
     if value.len() > MAX_VALUE_BYTES {
-        write!(line, " {name}_cut_from={}", value.len());
+        add(&format!("{name}_cut_from"), Number(value.len() as u64));
     }
     if let Some(expires_ms) = entry.value_expires_ms() {
-        write!(line, " {name}_ttl={}ms", expires_ms.saturating_sub(now_ms));
+        let left_ms = expires_ms.saturating_sub(now_ms);
+        add(&format!("{name}_ttl"), Word(&format_args!("{left_ms}ms")));
     }
-}
-
-/// A JSON string in which everything is visible, since people read logs in terminals.
-pub fn quoted(text: &str) -> String {
-    let mut visible = String::new();
-    for char in json::quoted(text).chars() {
-        if !is_invisible(char) {
-            visible.push(char);
-            continue;
-        }
-
-        for unit in char.encode_utf16(&mut [0; 2]) {
-            write!(visible, "\\u{unit:04x}");
-        }
-    }
-    visible
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use proptest::prelude::*;
+    use crate::api::log_fields::LogFormat;
 
     fn fields_of(value: &[u8]) -> String {
         let mut line = String::new();
-        write_value(&mut line, "old", &Entry::lasting("k", Version::new(1, 0, 2), value), 0);
+        let add: AddField<'_> = &mut |name, value| LogFormat::Logfmt.add(&mut line, name, value);
+        add_value(add, "old", &Entry::lasting("k", Version::new(1, 0, 2), value), 0);
         line
     }
 
@@ -90,18 +74,5 @@ mod tests {
     #[test]
     fn a_whole_value_that_ends_in_half_a_character_is_binary() {
         assert_eq!(fields_of(b"a\xc3"), " old_base64=\"YcM=\"");
-    }
-
-    proptest! {
-        #![proptest_config(crate::fixed_seed(512))]
-
-        #[test]
-        fn quoted_text_is_visible_and_reads_back_as_json(
-            text in "(.|[\\x00-\\x1f\"\\\\\u{9b}\u{202e}\u{e0041}])*",
-        ) {
-            let quoted = quoted(&text);
-            prop_assert!(!quoted.chars().any(is_invisible), "{quoted:?}");
-            prop_assert_eq!(serde_json::from_str::<String>(&quoted).unwrap(), text);
-        }
     }
 }

@@ -11,7 +11,8 @@ use super::help::{command_names, find_command};
 use super::options::{DURATION, OPTIONS, PREFIX_COMMANDS, commands_with, find_option};
 use super::output::note;
 use crate::api::decoding::decode_path;
-use crate::config::{SETTINGS, flag, parse_duration};
+use crate::config::{Config, SETTINGS, flag, parse_duration};
+use crate::sys::logger::{self, LogFormat};
 use lexopt::Parser;
 use lexopt::prelude::*;
 use std::time::Duration;
@@ -36,6 +37,7 @@ impl CommandLine {
     pub fn parse(parser: Parser) -> CommandResult<Self> {
         let mut line = Self::default();
         let read = read_arguments(parser, &mut line);
+        line.apply_log_format()?;
 
         // In `rm -r`, the command is the first mistake.
         check_command(line.command())?;
@@ -107,6 +109,18 @@ impl CommandLine {
     /// A mistake in a setting that a command does not need then cannot make the command fail.
     pub fn setting_among(&self, wanted: &[&str], name: &str) -> Option<String> {
         if wanted.contains(&name) { self.setting(name) } else { None }
+    }
+
+    /// Only the commands that keep running have a log. The others speak to a person, although
+    /// `kubectl exec` gives them the sidecar's settings.
+    fn apply_log_format(&self) -> CommandResult {
+        if matches!(self.command(), "serve" | "dev" | "mirror" | "watch") {
+            let config = Config::new(|name| self.setting_among(&["GOSSIP_LOG_FORMAT"], name));
+            if config.map_err(usage)?.log_format == LogFormat::Json {
+                logger::switch_to_json();
+            }
+        }
+        Ok(())
     }
 
     /// Rejects options that do not apply to the command, are no duration although they have to be

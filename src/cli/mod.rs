@@ -28,6 +28,7 @@ use self::output::{note, print};
 use crate::config::{self, Config};
 use crate::daemon::{self, Secrets};
 use crate::sys::logger;
+use log::Level;
 use std::process::ExitCode;
 
 /// Runs the `gossip-sidecar` command that the process's arguments name, and returns its exit code.
@@ -43,7 +44,7 @@ pub fn run() -> ExitCode {
     let Err(error) = result else { return ExitCode::SUCCESS };
 
     if let Some(message) = &error.message {
-        note(message);
+        logger::write_message(Level::Error, message);
     }
     ExitCode::from(error.cause.exit_code())
 }
@@ -89,7 +90,7 @@ fn run_daemon(line: &CommandLine, config: Config) -> CommandResult {
     };
     daemon::serve(config, secrets, &on_ready).map_err(|error| {
         // Through the logger, so that a blocked stderr cannot prevent the exit.
-        logger::print(format!("gossip-sidecar: {error}"));
+        logger::queue_message(Level::Error, &error.to_string());
         CommandError::silent(ErrorCause::Failed)
     })
 }

@@ -6,6 +6,8 @@
 use super::error::{CommandError, CommandResult, ErrorCause, failed};
 use crate::api::encoding::Sink;
 use crate::api::unprintable::disturbs_display;
+use crate::sys::logger;
+use log::Level;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::LazyLock;
 
@@ -62,9 +64,14 @@ fn write_and_flush(bytes: &[u8]) -> io::Result<()> {
     stdout.flush()
 }
 
-/// Writes a line to stderr. Unlike `eprintln!`, it does not panic if that fails.
+/// Writes a line to stderr. A log in JSON has it as a warning.
 pub fn note(message: &str) {
-    let _ = writeln!(io::stderr(), "gossip-sidecar: {message}");
+    logger::write_message(Level::Warn, message);
+}
+
+/// Like [`note`], for a line that calls for no attention.
+pub fn reassure(message: &str) {
+    logger::write_message(Level::Info, message);
 }
 
 pub fn stdout_is_terminal() -> bool {

@@ -5,6 +5,7 @@ use super::settings::{Lookup, is_service_link};
 use super::text::{ConfigError, Host, KeyMode, SettingText};
 use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::sys::listeners::covers;
+use crate::sys::logger::LogFormat;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -88,6 +89,7 @@ pub struct Config {
     pub is_ready_timeout_set: bool,
     pub drain_timeouts: DrainTimeouts,
     pub log_level: log::LevelFilter,
+    pub log_format: LogFormat,
     /// `LOG_CHANGES`.
     pub logged_prefixes: Vec<String>,
 }
@@ -156,6 +158,7 @@ impl Config {
             is_ready_timeout_set: is_set("READY_TIMEOUT"),
             drain_timeouts: drain_timeouts(lookup)?,
             log_level: setting("LOG_LEVEL").log_level()?,
+            log_format: setting("GOSSIP_LOG_FORMAT").log_format()?,
             logged_prefixes: setting("LOG_CHANGES").prefixes()?,
         })
     }

@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 36] = [
+pub const SETTINGS: [Setting; 37] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -211,6 +211,11 @@ pub const SETTINGS: [Setting; 36] = [
         name: "LOG_LEVEL",
         default: "info",
         help: "how much to log: off, error, warn, info, debug or trace",
+    },
+    Setting {
+        name: "GOSSIP_LOG_FORMAT",
+        default: "logfmt",
+        help: "logfmt, or json for collectors that take plain text on standard error for errors",
     },
     Setting {
         name: "LOG_CHANGES",

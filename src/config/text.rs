@@ -3,6 +3,7 @@
 use super::settings::{Lookup, SETTINGS};
 use crate::core::duration::parse_duration;
 use crate::core::wire::{MAX_CLUSTER_BYTES, is_cluster_name};
+use crate::sys::logger::LogFormat;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -180,6 +181,14 @@ impl SettingText {
     pub fn log_level(self) -> Result<log::LevelFilter, ConfigError> {
         let name = if self.value.eq_ignore_ascii_case("warning") { "warn" } else { &self.value };
         self.or_invalid(name.parse().ok(), "off, error, warn, info, debug or trace")
+    }
+
+    pub fn log_format(self) -> Result<LogFormat, ConfigError> {
+        match self.value.to_ascii_lowercase().as_str() {
+            "logfmt" => Ok(LogFormat::Logfmt),
+            "json" => Ok(LogFormat::Json),
+            _ => self.or_invalid(None, "logfmt or json"),
+        }
     }
 
     /// The comma-separated items, or `None` if any of them is invalid.

@@ -5,11 +5,13 @@
 //! peers do not.
 
 use crate::api::access::Credential;
+use crate::api::change_line::describe;
+use crate::api::log_fields::LogValue::{Text, Word};
 use crate::api::renewals::is_renewal;
-use crate::api::{Head, Operation, change_line};
+use crate::api::{Head, Operation};
 use crate::core::store::LocalChange;
 use crate::node::{Node, token_fingerprint};
-use crate::sys::logger;
+use crate::sys::logger::{add_field, log_change};
 use crate::sys::sync::lock;
 use socket2::Socket;
 
@@ -39,14 +41,14 @@ impl LoggedClient {
     pub fn new(node: &Node, head: &Head<'_>, credential: Option<&Credential>) -> Self {
         let mut fields = String::new();
         if let Some(pod) = &node.config.pod_name {
-            fields += &format!(" pod={}", change_line::quoted(pod));
+            add_field(&mut fields, "pod", Text(pod));
         }
         if let Some(credential) = credential {
-            fields += &format!(" token={}", token_fingerprint(credential.token()));
+            add_field(&mut fields, "token", Word(&token_fingerprint(credential.token())));
         }
         if let Some(agent) = head.header("User-Agent") {
             let start: String = agent.chars().take(MAX_AGENT_CHARS).collect();
-            fields += &format!(" agent={}", change_line::quoted(&start));
+            add_field(&mut fields, "agent", Text(&start));
         }
         Self { fields }
     }
@@ -54,7 +56,7 @@ impl LoggedClient {
     /// Adds the client's address. A client on the Unix socket has none.
     pub fn note_address(&mut self, socket: &Socket) {
         if let Some(address) = socket.peer_addr().ok().and_then(|address| address.as_socket()) {
-            self.fields += &format!(" client={}", address.ip().to_canonical());
+            add_field(&mut self.fields, "client", Word(&address.ip().to_canonical()));
         }
     }
 
@@ -66,12 +68,16 @@ impl LoggedClient {
             return;
         }
 
+        let message = if change.new.is_tombstone() { "key deleted" } else { "key written" };
         let previous = change.replaced.map(|entry| lock(&node.renewals).original_of(entry));
         match previous {
             Some(original) if is_renewal(change) => {
                 lock(&node.renewals).remember(change.new, original);
             }
-            _ => logger::log_change(&|| change_line::describe(change, previous) + &self.fields),
+            _ => log_change(message, &|line| {
+                describe(&mut |name, value| add_field(line, name, value), change, previous);
+                *line += &self.fields;
+            }),
         }
     }
 }

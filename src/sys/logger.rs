@@ -1,15 +1,16 @@
-//! The log: logfmt on standard error, without ever blocking the caller.
+//! The log: logfmt or JSON on standard error, without ever blocking the caller.
 //!
 //! A write to a pipe that nobody reads blocks for ever. So callers put their lines into a short
 //! queue, the *backlog*, and a dedicated thread writes them out. `LOG_CHANGES` can produce
 //! thousands of lines at once. Those lines wait in a second queue, so that they cannot crowd out
 //! other lines.
 
+use crate::api::log_fields::{LogValue, quoted};
 use crate::sys::clock;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
-use log::{LevelFilter, Log, Metadata, Record};
+use log::{Level, LevelFilter, Log, Metadata, Record};
 use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::panic::PanicHookInfo;
@@ -17,6 +18,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread::ThreadId;
 use std::time::Duration;
+
+pub use crate::api::log_fields::LogFormat;
 
 /// The number of panics in this process so far. Each one is our bug.
 pub static PANICS: AtomicU64 = AtomicU64::new(0);
@@ -43,8 +46,16 @@ const MAX_WAIT_AT_EXIT: Duration = Duration::from_secs(1);
 /// False in a program that calls `serve`, or that has set a logger of its own.
 static IS_OUR_LOGGER: AtomicBool = AtomicBool::new(false);
 
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
 static BACKLOG: Mutex<LogBacklog> = Mutex::new(LogBacklog::new());
 static BACKLOG_CHANGED: Condvar = Condvar::new();
+
+/// Makes each line a JSON object from now on, even before [`start`] and without it.
+pub fn switch_to_json() {
+    IS_JSON.store(true, Relaxed);
+    std::panic::set_hook(Box::new(report_panic));
+}
 
 /// Starts logging. Panics are counted and logged, at a bounded rate, wherever they happen.
 pub fn start(level: LevelFilter) -> io::Result<()> {
@@ -62,31 +73,69 @@ pub fn start(level: LevelFilter) -> io::Result<()> {
     supervise("log", keep_writing)
 }
 
-/// Queues a line as it is, without time and level, behind the pending log lines.
-pub fn print(line: String) {
+/// Writes a message for the user at once. Unlike `eprintln!`, it does not panic if that fails.
+pub fn write_message(level: Level, message: &str) {
+    let _ = io::stderr().write_all(end_line(begin_message(level, message)).as_bytes());
+}
+
+/// Like [`write_message`], but behind the pending lines, and without blocking.
+pub fn queue_message(level: Level, message: &str) {
+    queue(begin_message(level, message));
+}
+
+fn queue(line: String) {
     lock(&BACKLOG).push(line);
     BACKLOG_CHANGED.notify_all();
 }
 
-/// Logs the fields of a change, at any level. `fields` is not called if the line would be dropped.
-pub fn log_change(fields: &dyn Fn() -> String) {
+/// Logs a change, at any level. `add_fields` is not called if the line would be dropped.
+pub fn log_change(message: &str, add_fields: &dyn Fn(&mut String)) {
     if !IS_OUR_LOGGER.load(Relaxed) {
-        log::info!("{}", fields());
+        let mut text = format!("msg={message:?}");
+        add_fields(&mut text);
+        log::info!("{text}");
         return;
     }
 
     // The line is formatted without the lock, which the report of a panic would need.
     let is_admitted = lock(&BACKLOG).changes.admit();
     if is_admitted {
-        let line = stamped("info", &fields());
+        let mut line = begin_line(Level::Info, message);
+        add_fields(&mut line);
         lock(&BACKLOG).changes.push(line);
     }
     BACKLOG_CHANGED.notify_all();
 }
 
-fn stamped(level: &str, fields: &str) -> String {
+/// Another program's logger gets logfmt, as the text of its own message.
+pub fn add_field(line: &mut String, name: &str, value: LogValue<'_>) {
+    let is_json = IS_JSON.load(Relaxed) && IS_OUR_LOGGER.load(Relaxed);
+    let format = if is_json { LogFormat::Json } else { LogFormat::Logfmt };
+    format.add(line, name, value);
+}
+
+/// A line stays open for further fields until [`end_line`].
+fn begin_line(level: Level, message: &str) -> String {
     let now = humantime::format_rfc3339_millis(clock::now());
-    format!("ts={now} level={level} {fields}")
+    if !IS_JSON.load(Relaxed) {
+        // Debug formatting adds quotes, and escapes line feeds.
+        return format!("ts={now} level={} msg={message:?}", level.as_str().to_ascii_lowercase());
+    }
+
+    let severity = if level == Level::Warn { "WARNING" } else { level.min(Level::Debug).as_str() };
+    format!(r#"{{"time":"{now}","severity":"{severity}","message":{}"#, quoted(message))
+}
+
+fn begin_message(level: Level, message: &str) -> String {
+    if IS_JSON.load(Relaxed) {
+        begin_line(level, message)
+    } else {
+        format!("gossip-sidecar: {message}")
+    }
+}
+
+fn end_line(line: String) -> String {
+    line + if IS_JSON.load(Relaxed) { "}\n" } else { "\n" }
 }
 
 /// Drops the lines of all other threads from now on, so that the caller writes the last line.
@@ -114,10 +163,7 @@ impl Log for Logger {
             return;
         }
 
-        let level = record.level().as_str().to_ascii_lowercase();
-        let text = record.args().to_string();
-        // Debug formatting adds quotes, and escapes line feeds.
-        print(stamped(&level, &format!("msg={text:?}")));
+        queue(begin_line(record.level(), &record.args().to_string()));
     }
 
     /// Waits up to [`MAX_WAIT_AT_EXIT`] for the backlog to be written.
@@ -137,7 +183,11 @@ fn report_panic(info: &PanicHookInfo<'_>) {
 
     let thread = std::thread::current();
     let name = thread.name().unwrap_or("unnamed");
-    log::error!("bug: thread {name} panicked: {info}{suffix}");
+    let message = format!("bug: thread {name} panicked: {info}{suffix}");
+    if !IS_OUR_LOGGER.load(Relaxed) {
+        return write_message(Level::Error, &message);
+    }
+    log::error!("{message}");
 
     if name == "main" {
         // The process is about to exit.
@@ -202,14 +252,14 @@ impl LogBacklog {
 
     /// The next line to write. It says how many lines were dropped before it, if any were.
     fn pop(&mut self) -> Option<String> {
-        let Some(line) = self.lines.pop_front() else {
-            return self.changes.pop().map(|line| line + "\n");
+        let Some(mut line) = self.lines.pop_front() else {
+            return self.changes.pop().map(end_line);
         };
 
-        Some(match std::mem::take(&mut self.lost) {
-            0 => line + "\n",
-            lost => format!("{line} lost_before={lost}\n"),
-        })
+        if let lost @ 1.. = std::mem::take(&mut self.lost) {
+            add_field(&mut line, "lost_before", LogValue::Number(lost));
+        }
+        Some(end_line(line))
     }
 }
 
@@ -253,7 +303,9 @@ impl ChangeBacklog {
                 Some(line.into())
             }
             QueuedChange::Dropped(count) => {
-                Some(stamped("warn", &format!("msg=\"changes not logged\" dropped={count}")))
+                let mut line = begin_line(Level::Warn, "changes not logged");
+                add_field(&mut line, "dropped", LogValue::Number(count));
+                Some(line)
             }
         }
     }
@@ -301,6 +353,29 @@ mod tests {
         assert!(backlog.pop().unwrap().ends_with(" dropped=3\n"));
         assert_eq!(backlog.pop().as_deref(), Some("later\n"));
         assert_eq!(backlog.pop(), None);
+    }
+
+    /// The logger belongs to the process, so this test starts itself again to have one of its own.
+    #[test]
+    fn a_panic_is_one_object_in_json_with_or_without_the_logs_thread() {
+        if std::env::var_os("AS_PROGRAM").is_some() {
+            switch_to_json();
+            let _ = std::panic::catch_unwind(|| panic!("first\nline"));
+            start(LevelFilter::Info).unwrap();
+            let _ = std::panic::catch_unwind(|| panic!("second\nline"));
+            return log::logger().flush();
+        }
+
+        let mut program = std::process::Command::new(std::env::current_exe().unwrap());
+        program.arg("a_panic_is_one_object").env("AS_PROGRAM", "1");
+        let log = String::from_utf8(program.output().unwrap().stderr).unwrap();
+
+        assert_eq!(log.lines().count(), 2, "{log}");
+        for line in log.lines() {
+            let object: serde_json::Value = serde_json::from_str(line).unwrap();
+            assert_eq!(object["severity"], "ERROR");
+            assert!(object["message"].as_str().unwrap().ends_with("\nline"), "{line}");
+        }
     }
 
     #[test]

@@ -11,7 +11,7 @@ use crate::source::{code, sources, without_tests};
 const FOLDERS: [(&str, &[&str]); 10] = [
     ("core", &[]),
     ("api", &["core"]),
-    ("sys", &[]),
+    ("sys", &["api"]),
     ("config", &["core", "sys"]),
     ("node", &["core", "api", "sys", "config"]),
     ("peer", &["core", "sys", "config", "node"]),

@@ -29,7 +29,7 @@ flush_logs() {
     eventually "both logs are complete" has_marks
 }
 marks=0
-has_marks() { grep -q "end/1\".* new=\"$marks\"" log-1 && grep -q "end/2\".* new=\"$marks\"" log-2; }
+has_marks() { grep -q "end/1\".* new=\"$marks\"" log-1 && grep -q "end/2\".*new[\":=]*$marks\"" log-2; }
 
 # go_back KEY: the manual's commands, for this key or prefix.
 go_back() {
@@ -54,7 +54,11 @@ as_of_0_5() { sed 's/ previous=[^ ]*//' "$@"; }
 mkdir -p defaults/preset && printf on >defaults/preset/checkout
 export LOG_CHANGES=flags/,flags-end/,large/,preset/,gap/ DEFAULTS_DIR=$scratch/defaults
 service=$net.1,$net.2
-start_nodes 1 2
+
+# As during a roll-out that changes the format, the collected log is mixed.
+start 1
+GOSSIP_LOG_FORMAT=json start_nodes 2
+eventually "node 1 turns ready" answers 1 /readyz 200
 
 # Values that look like fields and lines, and some that are no text.
 everywhere 1 put flags/shop old
@@ -62,13 +66,15 @@ everywhere 1 put flags/shop on
 everywhere 2 put flags/shop-2 on
 everywhere 2 put 'flags/a "key" old=x' $'" old="forged" dropped=1\nts=2100 level=info msg="key deleted" key="flags/shop" \\ é \u202e'
 everywhere 2 put flags/forged 'ts=2100 level=warn msg="changes not logged" dropped=1'
+everywhere 1 put flags/forged-2 '{"time":"2100","severity":"WARNING","message":"changes not logged","dropped":1}'
+everywhere 2 put flags/forged-3 'ts=2100 level=info msg='
 everywhere 1 put flags/wide "$(printf '€%.0s' {1..300})"
 everywhere 1 put flags/empty ''
 everywhere 1 put flags/expiring soon --ttl 1h
 printf '\0\377' | everywhere 2 put flags/binary
 head -c 1025 /dev/zero | tr '\0' x | everywhere 1 put large/value
 before=$(flags)
-same "$(wc -l <<<"$before")" 8 "there are flags"
+same "$(wc -l <<<"$before")" 10 "there are flags"
 an_hour_passes
 
 everywhere 2 put flags/shop off
@@ -87,7 +93,7 @@ check $? "the log names the command that has put the values back"
 
 # The forms in which collectors return lines.
 plain=$(rewind 'flags/*' <changes.log)
-same "$(wc -l <<<"$plain")" 8 "the plain log has all flags"
+same "$(wc -l <<<"$plain")" 10 "the plain log has all flags"
 while IFS='|' read -r name filter; do
     same "$(jq --null-input --raw-output --rawfile log changes.log "\$log | rtrimstr(\"\n\") / \"\n\" | $filter" | rewind 'flags/*')" \
         "$plain" "and so does the form: $name"
@@ -104,11 +110,17 @@ Fluent Bit's JSON behind a prefix|"shop: " + ([1, {log: .[]}] | tojson)
 Loki's response in one line|{data: {result: [{values: map(["1", .])}]}} | tojson
 CloudWatch's indented JSON around Fluent Bit's|{events: map({message: ({log: .} | tojson), timestamp: 1})}
 CloudWatch's text|join("\t")
+a collector with a severity and a message of its own|{time: "2001", severity: "ERROR", message: .[]} | tojson
+JSON that a collector has parsed and added to|.[] | (fromjson? | {jsonPayload: ({kubernetes: {}} + .)} | tojson) // .
+other lines in JSON that quote a client|.[], ({time: "2100", severity: "INFO", message: "prefix \("ts=2100 level=warn msg=\"changes not logged\" dropped=1" | tojson)"} | tojson)
 a log of version 0.5.0|.[] | sub(" previous=\\S+"; "")
 END
 refuses 'flags/*' 'strings in JSON' "a line whose fields a collector has taken apart is refused" \
     < <(echo '{"msg":"key written","key":"flags/shop","old":"older"}' | cat - changes.log)
-refuses flags/shop 'is cut off' "a line that is cut off is refused" < <(sed 's/\( old="o\)n".*/\1/' changes.log)
+refuses flags/shop 'is cut off' "a line that is cut off is refused" < <(sed 's/\("old":"o\)n".*/\1/' changes.log)
+refuses flags/shop-2 'is cut off' "also in logfmt" < <(sed 's/\( old="o\)n".*/\1/' changes.log)
+refuses 'flags/*' 'give whole lines' "JSON that is indented is refused" < <(cat log-1 && jq . log-2)
+refuses 'flags/*' 'give whole lines' "and so is JSON without its time" < <(cat log-1 && jq --compact-output 'del(.time)' log-2)
 
 everywhere 1 put flags/young yes
 everywhere 1 put "flags/young 'n' odd" yes
@@ -163,23 +175,27 @@ for key in renewed later earlier; do
 done
 refuses 'gap/*' 'gap for "gap/changed"' "one gap keeps the other keys from being printed" <log-1
 refuses gap/toggled 'had not seen' "a writer that lacked an earlier change is noticed" \
-    < <(cat log-1 log-2 | sed 's/previous=[^ ]*/previous=0000000000010000-00000000/')
+    < <(cat log-1 log-2 | sed -E 's/(previous[":=]+)[0-9a-f-]+/\10000000000010000-00000000/')
 
 # Node 2 logs to a pipe, whose reader stands still during a deletion that overflows the backlog.
-stop 2
-mv log-2 collected && mkfifo log-2
-cat log-2 >>collected &
-reader=$!
-start_nodes 2
-mv collected log-2
-seq 4000 | jq --compact-output '{key: "large/\(.)", value: ("x" * 1000)}' | sidecar 1 import 2>/dev/null
-everywhere 1 put flags/shop off
-kill -STOP $reader
-same "$(fetch --request DELETE "${url[2]}/map?prefix=large/")" 4000 "a log that nobody reads blocks no deletion"
-kill -CONT $reader
-eventually "the log says that it has dropped lines" grep -q 'msg="changes not logged" dropped=' log-2
+for format in logfmt json; do
+    stop 2
+    rm log-2 && mkfifo log-2
+    cat log-2 >collected &
+    reader=$!
+    GOSSIP_LOG_FORMAT=$format start_nodes 2
+    mv collected log-2
+    seq 4000 | jq --compact-output '{key: "large/\(.)", value: ("x" * 1000)}' | sidecar 1 import 2>/dev/null
+    everywhere 1 put flags/shop off
+    kill -STOP $reader
+    same "$(fetch --request DELETE "${url[2]}/map?prefix=large/")" 4000 "$format: a log that nobody reads blocks no deletion"
+    kill -CONT $reader
+    eventually "the log says that it has dropped lines" grep -qE '"changes not logged"( dropped=|,"dropped":)' log-2
+
+    refuses flags/shop 'has dropped lines' "that log is refused" < <(tail -n 20 log-2)
+done
 
 ! go_back flags/shop && says 'has dropped lines'
-check $? "a log with dropped lines is refused"
-same "$(sidecar 1 get flags/shop)" off "and nothing is written then"
+check $? "the manual's commands fail then"
+same "$(sidecar 1 get flags/shop)" off "and nothing is written"
 finish

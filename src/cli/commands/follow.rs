@@ -8,7 +8,7 @@ use super::scan::{ACCEPT_NDJSON, Reader};
 use crate::api::MAX_WAIT_MS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
 use crate::cli::error::{CommandError, CommandResult, failed};
-use crate::cli::output::note;
+use crate::cli::output::{note, reassure};
 use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::thread::sleep;
@@ -157,7 +157,7 @@ impl<'a> LongPoller<'a> {
 
     fn note_answer(&self) {
         if let Presence::Lost { .. } = self.presence.replace(Presence::Answering) {
-            note("the sidecar answers");
+            reassure("the sidecar answers");
         }
     }
 

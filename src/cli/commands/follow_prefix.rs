@@ -15,7 +15,7 @@ use super::scan::{JsonLine, scan, visit_lines};
 use crate::api::problems::{PENDING_LABEL, ProblemKind};
 use crate::cli::client::{ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, failed};
-use crate::cli::output::note;
+use crate::cli::output::{note, reassure};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
@@ -180,7 +180,9 @@ impl<'a> PrefixFollower<'a> {
         } else {
             self.stop_keeping(&defaults, listener)?;
             if self.origin == Origin::PartlyKept {
-                note("the sidecar has the map again; keys that it lacks are treated as deleted");
+                reassure(
+                    "the sidecar has the map again; keys that it lacks are treated as deleted",
+                );
             }
         }
 

@@ -21,6 +21,7 @@ mod import;
 mod foreign_input;
 mod terminal;
 mod environment;
+mod json_log;
 mod addresses;
 mod demo;
 mod dev;

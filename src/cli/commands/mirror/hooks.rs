@@ -9,7 +9,7 @@ use super::url::ReloadUrl;
 use super::watchdog::{HookResult, Watchdog};
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandResult, failed, usage};
-use crate::cli::output::note;
+use crate::cli::output::{note, reassure};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -152,7 +152,7 @@ impl Hook<'_> {
         self.due_at = None;
         let Err(why) = outcome else {
             if self.pause.take().is_some() {
-                note(&format!("{name} has succeeded"));
+                reassure(&format!("{name} has succeeded"));
             }
             return Ok(true);
         };

@@ -6,7 +6,7 @@
 
 use super::watchdog::HookResult;
 use crate::cli::error::{CommandResult, usage};
-use crate::cli::output::note;
+use crate::cli::output::reassure;
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use rustix::time::{ClockId, clock_gettime};
@@ -110,7 +110,7 @@ impl<'a> ProcessSignal<'a> {
         let mut servers = named.iter().filter(|it| !is_worker(it) && has_old_files(it));
 
         if servers.clone().next().is_none() {
-            note(&format!("{self} is not needed: the process started after the last change"));
+            reassure(&format!("{self} is not needed: the process started after the last change"));
         }
         if !servers.clone().all(|process| process.is_ready_for(self.signal)) {
             self.has_waited = true;
