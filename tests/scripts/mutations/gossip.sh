@@ -111,8 +111,8 @@ cache "the next contact counts as the first" unlisted_peers.rs 'unlisted_peer.fo
 cache "an unlisted pod counts like a listed one" confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
 cache "an unlisted pod never counts" confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
 cache "an answer without the pod is believed" discovery.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
-cache "the declared time is ignored" lifecycle.rs 'discovery.is_cache_time_declared()' 'false'
-cache "the wait outlasts an older startup probe" lifecycle.rs 'discovery.is_cache_time_declared()' 'true'
+cache "the declared time is ignored" lifecycle.rs 'if discovery.is_cache_time_declared()' 'if false'
+cache "the wait outlasts an older startup probe" lifecycle.rs 'if discovery.is_cache_time_declared()' 'if true'
 cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::AwaitingFreshDns' 'self.phase < Phase::AwaitingFreshDns'
 cache "peers that DNS reveals late get no time" lifecycle.rs 'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1'
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
