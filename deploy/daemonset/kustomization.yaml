@@ -13,13 +13,9 @@
 # ../component patches only Deployments, so this file turns the DaemonSet into a Deployment, and afterwards back again.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+resources:
+  - ../component/policy
 components:
   - as-deployment
-  - ../component
-patches:
-  - target: {group: apps, kind: Deployment}
-    patch: |-
-      - {op: replace, path: /kind, value: DaemonSet}
-    options: {allowKindChange: true}
-  - target: {kind: PodDisruptionBudget, labelSelector: gossip-sidecar/group}
-    patch: "{$patch: delete, kind: PodDisruptionBudget, metadata: {name: any}}"
+  - ../component/core
+  - as-daemonset

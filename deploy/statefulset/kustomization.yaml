@@ -12,8 +12,4 @@ kind: Component
 components:
   - as-deployment
   - ../component
-patches:
-  - target: {group: apps, kind: Deployment}
-    patch: |-
-      - {op: replace, path: /kind, value: StatefulSet}
-    options: {allowKindChange: true}
+  - as-statefulset

@@ -5,8 +5,4 @@ components:
   - ../as-deployment
   - ../../component/core
   - ../../encryption
-patches:
-  - target: {group: apps, kind: Deployment}
-    patch: |-
-      - {op: replace, path: /kind, value: DaemonSet}
-    options: {allowKindChange: true}
+  - ../as-daemonset

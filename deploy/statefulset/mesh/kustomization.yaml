@@ -4,8 +4,4 @@ kind: Component
 components:
   - ../as-deployment
   - ../../mesh
-patches:
-  - target: {group: apps, kind: Deployment}
-    patch: |-
-      - {op: replace, path: /kind, value: StatefulSet}
-    options: {allowKindChange: true}
+  - ../as-statefulset

@@ -4,8 +4,4 @@ kind: Component
 components:
   - ../../as-deployment
   - ../../../snapshots/claim
-patches:
-  - target: {group: apps, kind: Deployment}
-    patch: |-
-      - {op: replace, path: /kind, value: DaemonSet}
-    options: {allowKindChange: true}
+  - ../../as-daemonset

@@ -1,0 +1,8 @@
+# Internal: undoes ../as-deployment.
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+patches:
+  - target: {group: apps, kind: Deployment}
+    patch: |-
+      - {op: replace, path: /kind, value: DaemonSet}
+    options: {allowKindChange: true}
