@@ -7,6 +7,8 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - ../component/policy
+components:
+  - ../component/roles
 patches:
   - target: {kind: NetworkPolicy, labelSelector: gossip-sidecar/group=GROUP}
     patch: |-

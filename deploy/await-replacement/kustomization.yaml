@@ -8,7 +8,7 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   # This is a JSON patch, so that the other variables keep the positions by which overlays address them.
-  - target: {kind: Deployment}
+  - target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
     patch: |-
       - {op: test, path: /spec/template/spec/initContainers/0/name, value: gossip-sidecar}
       - {op: add, path: /spec/template/spec/initContainers/0/env/-, value: {name: AWAIT_REPLACEMENT, value: "true"}}

@@ -8,6 +8,8 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - pdb.yaml
+components:
+  - ../component/roles
 transformers:
   - ../component/naming
   - ../component/namespace

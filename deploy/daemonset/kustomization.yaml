@@ -1,5 +1,5 @@
-# ../component for a DaemonSet. A new group should use ./sidecar instead, as ../README.md shows. Your kustomization.yaml must have no
-# other workload.
+# ../component for a DaemonSet. A new group should use ./sidecar instead, as ../README.md shows. Beside other workloads, list
+# ../only-labelled first.
 #
 # After the roll-out: kubectl exec daemonset/NAME -c gossip-sidecar -- /gossip-sidecar check
 #

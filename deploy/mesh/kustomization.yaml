@@ -23,7 +23,7 @@ kind: Component
 components:
   - ../encryption
 patches:
-  - target: {kind: Deployment}
+  - target: &workloads {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
     patch: |-
       kind: Deployment
       metadata: {name: any}
@@ -32,40 +32,36 @@ patches:
           metadata:
             annotations:
               gossip-sidecar/unmeshed-ports: "46747,46748"
+  # Each workload has lists of its own, or none, and a selector cannot see the pods' annotations. So those annotations stand in for the
+  # workload's labels until restore-labels.yaml runs.
+  - target: *workloads
+    patch: |-
+      - {op: move, from: /metadata/labels, path: /ownLabels}
+      - {op: copy, from: /spec/template/metadata/annotations, path: /metadata/labels}
 replacements:
-  # A list "5432" becomes "46747,46748,5432", and a missing one "46747,46748,".
-  - source: {kind: Deployment, fieldPath: spec.template.metadata.annotations.gossip-sidecar/unmeshed-ports}
+  - source: {kind: MainWorkload, fieldPath: spec.template.metadata.annotations.gossip-sidecar/unmeshed-ports}
     targets:
-      - select: {kind: Deployment}
-        fieldPaths: &lists
-          - spec.template.metadata.annotations.[traffic.sidecar.istio.io/excludeInboundPorts]
-          - spec.template.metadata.annotations.[traffic.sidecar.istio.io/excludeOutboundPorts]
-          - spec.template.metadata.annotations.[config.linkerd.io/skip-inbound-ports]
-          - spec.template.metadata.annotations.[config.linkerd.io/skip-outbound-ports]
+      # A list "5432" becomes "46747,46748,5432", and a missing one "46747,46748,".
+      - select: {kind: GroupWorkload}
+        fieldPaths:
+          - &istio-in spec.template.metadata.annotations.[traffic.sidecar.istio.io/excludeInboundPorts]
+          - &istio-out spec.template.metadata.annotations.[traffic.sidecar.istio.io/excludeOutboundPorts]
+          - &linkerd-in spec.template.metadata.annotations.[config.linkerd.io/skip-inbound-ports]
+          - &linkerd-out spec.template.metadata.annotations.[config.linkerd.io/skip-outbound-ports]
         options: {create: true, delimiter: ",", index: -1}
-  # A list must not end with a comma. So append ",," and any word, and keep what comes before the first ",,".
-  - source: {kind: Deployment, fieldPath: kind}
-    targets:
-      - select: {kind: Deployment}
-        fieldPaths: *lists
-        options: {delimiter: ",,", index: 1}
-  - source:
-      kind: Deployment
-      fieldPath: &istio-in spec.template.metadata.annotations.[traffic.sidecar.istio.io/excludeInboundPorts]
-      options: {delimiter: ",,", index: 0}
-    targets: [{select: {kind: Deployment}, fieldPaths: [*istio-in]}]
-  - source:
-      kind: Deployment
-      fieldPath: &istio-out spec.template.metadata.annotations.[traffic.sidecar.istio.io/excludeOutboundPorts]
-      options: {delimiter: ",,", index: 0}
-    targets: [{select: {kind: Deployment}, fieldPaths: [*istio-out]}]
-  - source:
-      kind: Deployment
-      fieldPath: &linkerd-in spec.template.metadata.annotations.[config.linkerd.io/skip-inbound-ports]
-      options: {delimiter: ",,", index: 0}
-    targets: [{select: {kind: Deployment}, fieldPaths: [*linkerd-in]}]
-  - source:
-      kind: Deployment
-      fieldPath: &linkerd-out spec.template.metadata.annotations.[config.linkerd.io/skip-outbound-ports]
-      options: {delimiter: ",,", index: 0}
-    targets: [{select: {kind: Deployment}, fieldPaths: [*linkerd-out]}]
+      # A list must not end with a comma. So overwrite each list, unless the workload had that list (KEY) with a port in it (KEY!=).
+      - select: {kind: GroupWorkload}
+        reject: [{labelSelector: "traffic.sidecar.istio.io/excludeInboundPorts,traffic.sidecar.istio.io/excludeInboundPorts!="}]
+        fieldPaths: [*istio-in]
+      - select: {kind: GroupWorkload}
+        reject: [{labelSelector: "traffic.sidecar.istio.io/excludeOutboundPorts,traffic.sidecar.istio.io/excludeOutboundPorts!="}]
+        fieldPaths: [*istio-out]
+      - select: {kind: GroupWorkload}
+        reject: [{labelSelector: "config.linkerd.io/skip-inbound-ports,config.linkerd.io/skip-inbound-ports!="}]
+        fieldPaths: [*linkerd-in]
+      - select: {kind: GroupWorkload}
+        reject: [{labelSelector: "config.linkerd.io/skip-outbound-ports,config.linkerd.io/skip-outbound-ports!="}]
+        fieldPaths: [*linkerd-out]
+# kustomize runs transformers after replacements.
+transformers:
+  - restore-labels.yaml

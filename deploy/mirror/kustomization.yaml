@@ -13,27 +13,39 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:
   - path: containers.yaml
-    target:
+    target: &workloads {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
+
+  # The mirror's containers copy fields from the sidecar of their own workload, because a base may have changed the sidecar's values.
+  # A JSON patch finds CLIENT_PORT only by position, and the sidecar's variables must keep theirs. So make a temporary copy of the
+  # sidecar, which the patch above has moved to the front. The test fails if the workload has no sidecar.
+  - target: *workloads
+    patch: |-
+      - {op: test, path: /spec/template/spec/initContainers/0/restartPolicy, value: Always}
+      - {op: copy, from: /spec/template/spec/initContainers/0, path: /spec/template/spec/initContainers/0}
+      - {op: replace, path: /spec/template/spec/initContainers/0/name, value: gossip-temporary}
+
+  # Naming the variable moves it to the front.
+  - target: *workloads
+    patch: |-
       kind: Deployment
-# The mirror's containers copy these fields from the sidecar, because a base may have changed the sidecar's values. After the patch
-# above, the sidecar is init container 0, and the mirror's containers are 1 and 2.
-replacements:
-  - source: {kind: Deployment, fieldPath: spec.template.spec.initContainers.0.image}
-    targets:
-      - select: {kind: Deployment}
-        fieldPaths: [spec.template.spec.initContainers.1.image, spec.template.spec.initContainers.2.image]
-        options: {create: true}
-  - source: {kind: Deployment, fieldPath: spec.template.spec.initContainers.0.imagePullPolicy}
-    targets:
-      - select: {kind: Deployment}
-        fieldPaths: [spec.template.spec.initContainers.1.imagePullPolicy, spec.template.spec.initContainers.2.imagePullPolicy]
-        options: {create: true}
-  - source: {kind: Deployment, fieldPath: spec.template.spec.initContainers.0.securityContext}
-    targets:
-      - select: {kind: Deployment}
-        fieldPaths: [spec.template.spec.initContainers.1.securityContext, spec.template.spec.initContainers.2.securityContext]
-        options: {create: true}
-  - source: {kind: Deployment, fieldPath: "spec.template.spec.initContainers.0.env.[name=CLIENT_PORT]"}
-    targets:
-      - select: {kind: Deployment}
-        fieldPaths: [spec.template.spec.initContainers.1.env.0, spec.template.spec.initContainers.2.env.0]
+      metadata: {name: any}
+      spec: {template: {spec: {initContainers: [{name: gossip-temporary, env: [{name: CLIENT_PORT}]}]}}}
+
+  # Without the temporary container, the mirror's containers are 1 and 2.
+  - target: *workloads
+    patch: |-
+      - {op: move, from: /spec/template/spec/initContainers/0, path: /sidecar}
+
+      - {op: copy, from: /sidecar/image, path: /spec/template/spec/initContainers/1/image}
+      - {op: copy, from: /sidecar/imagePullPolicy, path: /spec/template/spec/initContainers/1/imagePullPolicy}
+      - {op: copy, from: /sidecar/securityContext, path: /spec/template/spec/initContainers/1/securityContext}
+      - {op: copy, from: /sidecar/env/0, path: /spec/template/spec/initContainers/1/env/0}
+      - {op: remove, path: /spec/template/spec/initContainers/1/env/1}
+
+      - {op: copy, from: /sidecar/image, path: /spec/template/spec/initContainers/2/image}
+      - {op: copy, from: /sidecar/imagePullPolicy, path: /spec/template/spec/initContainers/2/imagePullPolicy}
+      - {op: copy, from: /sidecar/securityContext, path: /spec/template/spec/initContainers/2/securityContext}
+      - {op: copy, from: /sidecar/env/0, path: /spec/template/spec/initContainers/2/env/0}
+      - {op: remove, path: /spec/template/spec/initContainers/2/env/1}
+
+      - {op: remove, path: /sidecar}

@@ -17,35 +17,35 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - service.yaml
+components:
+  - ../component/roles
 patches:
   - path: sidecar.yaml
-    target:
-      kind: Deployment
+    target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
   - path: variables.yaml
-    target:
-      kind: Deployment
+    target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
 configurations:
   - names.yaml
 replacements:
   # The group's name comes from the pod label, not from the Deployment's name, because a base may have changed either of them.
   - source:
-      kind: Deployment
+      kind: MainWorkload
       fieldPath: spec.template.metadata.labels.gossip-sidecar/group
     targets:
       - select: {kind: Service, name: GROUP-ready}
         fieldPaths: [metadata.labels.gossip-sidecar/ready-of, spec.selector.gossip-sidecar/group]
   - source:
-      kind: Deployment
+      kind: MainWorkload
       fieldPath: metadata.name
     targets:
       # This annotation marks the objects for the transformers in ../component/namespace, which remove it afterwards.
-      - select: {kind: Deployment}
+      - select: {kind: GroupWorkload}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
       - select: {kind: Service, name: GROUP-ready}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
-      - select: {kind: Deployment}
+      - select: {kind: GroupWorkload}
         fieldPaths: [spec.template.metadata.labels.gossip-sidecar/ready-service]
         # Replaces the part before the first hyphen.
         options: {delimiter: "-", index: 0}

@@ -16,9 +16,10 @@
 #
 # Common problems
 #   "new root cannot be absolute": write the path relative to your kustomization.yaml.
-#   "nothing selected by Deployment": your resources have no Deployment. See ../statefulset and ../daemonset.
-#   "multiple matches for selector Deployment": the component supports only one Deployment per kustomization. Give each application
-#   its own kustomization.yaml.
+#   "nothing selected by MainWorkload": your resources have no Deployment (see ../statefulset and ../daemonset), or you list
+#   ../only-labelled and no workload has the role `main`.
+#   "multiple matches for selector MainWorkload": your resources have several workloads. Give the role `main` to only one of them, and
+#   list ../only-labelled first.
 #   The sidecar serves HTTP on port 4747, not 80. The containers of a pod share their ports, and the sidecar starts first, so an
 #   application that listens on port 80 would crash-loop. ../component/core/sidecar.yaml says how to change the port.
 #   If you remove a component, `kubectl apply -k` does not delete the objects that the component added: see docs/OPERATIONS.md.

@@ -16,7 +16,7 @@ kind: Component
 components:
   - sidecar
 patches:
-  - target: {kind: Deployment}
+  - target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
     patch: |-
       apiVersion: apps/v1
       kind: Deployment

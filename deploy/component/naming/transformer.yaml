@@ -6,7 +6,7 @@ apiVersion: builtin
 kind: ReplacementTransformer
 metadata: {name: name-objects}
 replacements:
-  - source: {kind: Deployment, fieldPath: metadata.name}
+  - source: {kind: MainWorkload, fieldPath: metadata.name}
     targets:
       - select: {labelSelector: gossip-sidecar/group=GROUP}
         fieldPaths: [metadata.name]
@@ -16,15 +16,15 @@ replacements:
       - select: {labelSelector: gossip-sidecar/group=GROUP}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
-      - select: {kind: Deployment}
+      - select: {kind: GroupWorkload}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
   # The selectors come from the pods' labels, not from the Deployment's name, because a base may have changed either of them.
-  - source: {kind: Deployment, fieldPath: spec.template.metadata.labels.gossip-sidecar/service}
+  - source: {kind: MainWorkload, fieldPath: spec.template.metadata.labels.gossip-sidecar/service}
     targets:
       - select: {kind: PodDisruptionBudget, labelSelector: gossip-sidecar/group=GROUP}
         fieldPaths: [spec.selector.matchLabels.gossip-sidecar/service]
-  - source: {kind: Deployment, fieldPath: spec.template.metadata.labels.gossip-sidecar/group}
+  - source: {kind: MainWorkload, fieldPath: spec.template.metadata.labels.gossip-sidecar/group}
     targets:
       - select: {kind: Service, labelSelector: gossip-sidecar/group=GROUP}
         fieldPaths: [spec.selector.gossip-sidecar/group]

@@ -24,9 +24,10 @@ kind: Component
 resources:
   - claim.yaml
 components:
+  - ../../component/roles
   - ../sidecar
 patches:
-  - target: {kind: Deployment}
+  - target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
     patch: |-
       apiVersion: apps/v1
       kind: Deployment
@@ -40,19 +41,19 @@ patches:
                   claimName: GROUP-gossip
 replacements:
   - source:
-      kind: Deployment
+      kind: MainWorkload
       fieldPath: metadata.name
     targets:
       - select: {kind: PersistentVolumeClaim, name: GROUP-gossip}
         fieldPaths: [metadata.labels.gossip-sidecar/group]
       # This annotation marks the objects for the transformers in ../../component/namespace, which remove it afterwards.
-      - select: {kind: Deployment}
+      - select: {kind: GroupWorkload}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
       - select: {kind: PersistentVolumeClaim, name: GROUP-gossip}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
-      - select: {kind: Deployment}
+      - select: {kind: GroupWorkload}
         fieldPaths: ["spec.template.spec.volumes.[name=gossip-snapshot].persistentVolumeClaim.claimName"]
         # Replaces the part before the first hyphen.
         options: {delimiter: "-", index: 0}
