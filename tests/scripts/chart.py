@@ -110,6 +110,18 @@ spec:
       volumes: {{ toJson .Values.extraVolumes }}
 """
 
+DEPLOYMENT_TEMPLATE = """
+kind: Deployment
+metadata: {name: {{ .Release.Name }}-PART}
+spec:
+  template:
+    metadata:
+      labels: {{- include "gossip-sidecar.labels" . | nindent 8 }}
+    spec:
+      initContainers: {{- include "gossip-sidecar.container" . | nindent 8 }}
+      volumes: {{- include "gossip-sidecar.volumes" . | nindent 8 }}
+"""
+
 counts: collections.Counter = collections.Counter()
 
 
@@ -549,6 +561,23 @@ def check_mirror_options(chart):
     chart.same("who may be root", users(as_root), [(65532, True), (0, False), (0, False)])
 
 
+def check_shared_maps(chart):
+    [objects] = blocks("text")
+    deployments = [DEPLOYMENT_TEMPLATE.replace("PART", part) for part in ["web", "worker"]]
+    shop = chart.another("shop", "\n---\n".join([objects, *deployments]))
+
+    def release(name, **values):
+        return [it for it in yaml.safe_load_all(shop.text({"group": "shared"}, release=name, **values)) if it]
+
+    owner, joiner = release("first", ownsGroup=True), release("second")
+    pods = [it["spec"]["template"] for it in owner + joiner if it["kind"] == "Deployment"]
+    chart.same("two Deployments in each of two releases get the same sidecar", pods, pods[:1] * 4)
+
+    selectors = [it["spec"]["selector"] for it in owner if it["kind"] == "Service"]
+    chart.same("the first release's Service selects them all", selectors, [pods[0]["metadata"]["labels"]])
+    chart.same("the second release claims none of the group's objects", {it["kind"] for it in joiner}, {"Deployment"})
+
+
 def check_groups_under_umbrella(chart):
     template = '{{ include "gossip-sidecar.objects" . }}'
     umbrella = chart.another("all", "", [chart.another(name, template).folder for name in ["shop", "cart"]])
@@ -634,6 +663,7 @@ def main():
             check_shapes(chart)
             check_mirrors(chart)
             check_mirror_options(chart)
+            check_shared_maps(chart)
             check_groups_under_umbrella(chart)
             check_foreign_subchart(chart)
             check_mistakes(chart)
