@@ -127,6 +127,7 @@ mesh:
   otherInboundPorts: []
   otherOutboundPorts: []
 
+# The default fits any cluster, since the sidecar finds the real domain in the pod's /etc/resolv.conf. Another value is used as it is.
 clusterDomain: cluster.local
 
 monitoring:

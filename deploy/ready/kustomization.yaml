@@ -9,8 +9,7 @@
 #
 # For a Deployment `shop`, this component adds the Service shop-ready, sets READY_DNS_NAME to that Service, and lets the startup
 # probe wait for 16 minutes. You can add the component to a running group in an ordinary roll-out. docs/KUBERNETES.md shows how to
-# recognise a stalled roll-out. ../README.md has the patches for another Service name, and for a cluster domain other than
-# cluster.local.
+# recognise a stalled roll-out. ../README.md has the patch for another Service name.
 #
 # If you remove the component, also delete its Service: kubectl delete service -l gossip-sidecar/ready-of=shop
 apiVersion: kustomize.config.k8s.io/v1alpha1

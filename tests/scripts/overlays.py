@@ -39,6 +39,26 @@ NEIGHBOURS = """
   subjects: [{kind: ServiceAccount, name: default}, {kind: ServiceAccount, name: reader}]
 """
 
+# Users have copied this patch from the manuals up to 0.7.0.
+DOMAIN_PATCH = yaml.safe_load("""
+target: {labelSelector: gossip-sidecar/workload}
+patch: |
+  kind: Deployment
+  metadata: {name: any}
+  spec:
+    template:
+      spec:
+        initContainers:
+          - name: gossip-sidecar
+            env:
+              - {name: MY_POD_NAMESPACE}
+              - {name: MY_POD_SERVICE}
+              - {name: GOSSIP_SERVICE}
+              - {name: SERVICE_DNS_NAME, value: $(GOSSIP_SERVICE).$(MY_POD_NAMESPACE).svc.edge.example.}
+              - {name: MY_POD_READY_SERVICE}
+              - {name: READY_DNS_NAME, value: $(MY_POD_READY_SERVICE).$(MY_POD_NAMESPACE).svc.edge.example.}
+""")
+
 counts = collections.Counter()
 
 
@@ -297,19 +317,19 @@ def the_second_service_goes_with_patches():
         check_ready_service(text, documents, "Deployment", "shop-ready")
         same(f"{text}: the patch has its effect", names(documents)[0], "other.prod.svc.cluster.local.")
 
-    [for_names], [for_domain] = documented_patches("my-shop-v2-ready"), documented_patches("READY_DNS_NAME")
+    [for_names] = documented_patches("my-shop-v2-ready")
     for kind, components in READY_COMPONENTS_FOR.items():
         documents = render([workload(kind, "my-shop.v2")], components, patches=for_names)
         check_ready_service(f"the documented patch for a {kind} with a dot", documents, kind, "my-shop-v2-ready")
         same("it renames the first Service too", names(documents, kind)[0], "my-shop-v2-gossip.prod.svc.cluster.local.")
 
-        documents = render([workload(kind)], components, patches=for_domain, namePrefix="new-")
+        documents = render([workload(kind)], components, patches=[DOMAIN_PATCH], namePrefix="new-")
         expected = ["new-shop-gossip.prod.svc.edge.example.", "new-shop-ready.prod.svc.edge.example."]
-        same(f"the documented patch for another domain applies to a {kind}", names(documents, kind), expected)
+        same(f"the released patch for another domain applies to a {kind}", names(documents, kind), expected)
 
 
 def documented_patches_apply_to_every_kind():
-    patches = [it for it in documented_patches("env:") if it not in documented_patches("READY_DNS_NAME")]
+    patches = documented_patches("env:")
     same("the documents have patches for the sidecar", len(patches) >= 3, True)
 
     for kind, component in COMPONENT_FOR.items():

@@ -60,7 +60,7 @@ spec:
             - name: GOSSIP_SERVICE
               value: $(MY_POD_SERVICE)
             # The fully qualified name, with the trailing dot, takes 2 DNS queries per look-up instead of 8. If your cluster has a
-            # different domain, replace cluster.local.
+            # different domain, the sidecar uses that domain in place of cluster.local.
             - name: SERVICE_DNS_NAME
               value: $(GOSSIP_SERVICE).$(MY_POD_NAMESPACE).svc.cluster.local.
             # Serves probes and metrics, but not the map. Periodic exec probes would use ten times the CPU of the idle sidecar.
