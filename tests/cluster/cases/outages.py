@@ -128,6 +128,10 @@ def start_long_job(group):
     spec.update(group.rack.placement)
     spec["containers"][0].update(image="pause:1", command=["sleep"], args=[str(JOB_SECS)])
 
+    # The supplied Job would wait for the group. Only a guest that is ready without the map could mislead a new pod.
+    [timeout] = [it for it in spec["initContainers"][0]["env"] if it["name"] == "READY_TIMEOUT"]
+    timeout["value"] = "10s"
+
     group.write("job.yaml", job)
     group.kubectl("apply", "-f", "job.yaml")
 
