@@ -4,6 +4,8 @@ import collections
 import dataclasses
 from collections.abc import Callable
 
+USUAL_DOMAIN = "cluster.local"
+
 CASES = []
 
 
@@ -15,6 +17,7 @@ class Case:
     has_dns_cache: bool
     own_nodes: int
     runs_alone: bool
+    domain: str
 
     lines: list = dataclasses.field(default_factory=list)
     counts: collections.Counter = dataclasses.field(default_factory=collections.Counter)
@@ -33,14 +36,15 @@ class Case:
         self.lines.append(f"# {self.name}: {text}")
 
 
-def case(name, *arguments, ci=False, dns_cache=False, nodes=0, alone=False):
+def case(name, *arguments, ci=False, dns_cache=False, nodes=0, alone=False, domain=USUAL_DOMAIN):
     """Adds a function to the suite. It is called with a Group in a namespace of this name, and with these arguments.
 
     A case that breaks nodes or DNS asks for nodes, and gets a Rack of its own. One that stops the API server must run alone.
+    Only such a Rack can have another cluster domain.
     """
 
     def add(function):
-        CASES.append(Case(name, lambda group: function(group, *arguments), ci, dns_cache, nodes, alone))
+        CASES.append(Case(name, lambda group: function(group, *arguments), ci, dns_cache, nodes, alone, domain))
         return function
 
     return add

@@ -17,20 +17,22 @@ numbers = itertools.count(10)
 
 
 class Dns(Daemon):
-    def __init__(self, name, cached_namespaces):
+    def __init__(self, name, cached_namespaces, domain):
+        self.domain = domain
         self.address = f"10.96.0.{next(numbers)}"
         run("ip", "address", "add", f"{self.address}/32", "dev", "lo")
 
         # Without a zone, CoreDNS would cache all.
-        zones = [f"{namespace}.svc.cluster.local" for namespace in ["default", *cached_namespaces]]
+        zones = [f"{namespace}.svc.{domain}" for namespace in ["default", *cached_namespaces]]
         corefile = ETC / f"Corefile-{name}"
-        corefile.write_text((ETC / "Corefile").read_text().replace("ADDRESS", self.address).replace("CACHED_ZONES", " ".join(zones)))
+        text = (ETC / "Corefile").read_text().replace("CLUSTER_DOMAIN", domain).replace("ADDRESS", self.address)
+        corefile.write_text(text.replace("CACHED_ZONES", " ".join(zones)))
 
         super().__init__(f"coredns-{name}", "coredns", f"-conf={corefile}")
 
     def answers(self):
         try:
-            self.look_up("kubernetes.default.svc.cluster.local")
+            self.look_up(f"kubernetes.default.svc.{self.domain}")
         except ConnectionRefusedError:
             return False
         return True

@@ -155,9 +155,9 @@ class Group:
         return cluster.request("GET", f"/{api}/namespaces/{self.namespace}/{resource}")[1]["items"]
 
     def pods(self):
-        """All but those of Jobs, of `helm test`, and on nodes without power."""
+        """All but those of Jobs, of a database, of `helm test`, and on nodes without power."""
         dead_nodes = {node.name for node in self.rack.nodes if not node.has_power}
-        pods = self.get("pods?labelSelector=!batch.kubernetes.io/job-name")
+        pods = self.get("pods?labelSelector=!batch.kubernetes.io/job-name,app!=database")
         pods = [pod for pod in pods if pod["spec"].get("nodeName") not in dead_nodes]
         return [pod for pod in pods if "helm.sh/hook" not in pod["metadata"].get("annotations", {})]
 
@@ -165,11 +165,11 @@ class Group:
         return self.get(f"pods?fieldSelector=spec.nodeName={node.name}")
 
     def dns_answer(self):
-        return self.rack.dns.look_up(f"{self.service}.{self.namespace}.svc.cluster.local")
+        return self.rack.dns.look_up(f"{self.service}.{self.namespace}.svc.{self.rack.dns.domain}")
 
     def listed_as_ready(self):
         """The addresses that DNS gives for the Service of deploy/ready."""
-        return self.rack.dns.look_up(f"{self.ready_service}.{self.namespace}.svc.cluster.local").addresses
+        return self.rack.dns.look_up(f"{self.ready_service}.{self.namespace}.svc.{self.rack.dns.domain}").addresses
 
     # --- steps ---
 

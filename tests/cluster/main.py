@@ -11,6 +11,7 @@ import traceback
 from pathlib import Path
 
 # Importing these registers their cases, which start in this order.
+import cases.applications
 import cases.changes
 import cases.dead_nodes
 import cases.existing_workloads
@@ -25,7 +26,7 @@ import cases.upgrades  # noqa: F401
 import cluster
 import images
 import logs
-from case import CASES
+from case import CASES, USUAL_DOMAIN
 from commands import Failure
 from group import Group
 from project import RELEASES
@@ -76,7 +77,7 @@ def clean_up_after(case, rack):
 
 def run_case(case, shared_rack):
     began = time.monotonic()
-    rack = Rack(case.name, case.own_nodes, cached_namespaces([case]), is_reserved=True) if case.own_nodes else shared_rack
+    rack = Rack(case.name, case.own_nodes, cached_namespaces([case]), case.domain, is_reserved=True) if case.own_nodes else shared_rack
 
     with failing_on_error(case, "comes to its end"):
         if case.own_nodes:
@@ -96,7 +97,7 @@ def start_cluster(binary, chosen):
     cluster.start_control_plane()
     logs.keep()
 
-    rack = Rack("shared", 1, cached_namespaces(chosen), is_reserved=False)
+    rack = Rack("shared", 1, cached_namespaces(chosen), USUAL_DOMAIN, is_reserved=False)
     rack.power_on()
     return rack
 

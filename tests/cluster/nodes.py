@@ -27,7 +27,7 @@ numbers = itertools.count(1)
 
 
 class Node:
-    def __init__(self, labels, taints, dns_address):
+    def __init__(self, labels, taints, dns):
         number = next(numbers)
         self.name = f"node-{number}"
         self.labels = labels
@@ -42,7 +42,9 @@ class Node:
         self.log = logs.LIVE / self.name
         self.log.mkdir(parents=True)
         self.disk = Path(os.environ["DISK"], self.name)
-        self.configure(f"{prefix}.0.0/20", {"cgroupRoot": f"/{self.cgroup}", "clusterDNS": [dns_address], "registerWithTaints": taints})
+
+        dns_settings = {"clusterDNS": [dns.address], "clusterDomain": dns.domain}
+        self.configure(f"{prefix}.0.0/20", {"cgroupRoot": f"/{self.cgroup}", "registerWithTaints": taints, **dns_settings})
 
         self.init = None
         self.containerd = None

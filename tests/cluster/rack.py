@@ -10,11 +10,11 @@ TAINT = "rack"
 
 
 class Rack:
-    def __init__(self, name, node_count, cached_namespaces, is_reserved):
-        self.dns = Dns(name, cached_namespaces)
+    def __init__(self, name, node_count, cached_namespaces, domain, is_reserved):
+        self.dns = Dns(name, cached_namespaces, domain)
 
         taints = [{"key": TAINT, "value": name, "effect": "NoSchedule"}] if is_reserved else []
-        self.nodes = [Node({ZONE: name}, taints, self.dns.address) for _ in range(node_count)]
+        self.nodes = [Node({ZONE: name}, taints, self.dns) for _ in range(node_count)]
 
         # What a pod's spec needs to run here. Any other pod ends up in the rack that is not reserved.
         self.placement = {"nodeSelector": {ZONE: name}, "tolerations": taints} if is_reserved else {}

@@ -7,7 +7,6 @@ authentication:
   x509: {clientCAFile: /var/lib/cluster/etc/cert.pem}
 authorization: {mode: AlwaysAllow}
 cgroupDriver: cgroupfs
-clusterDomain: cluster.local
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
 evictionHard: {memory.available: 100Mi}
 failCgroupV1: false

@@ -1,0 +1,186 @@
+"""A whole application in one kustomization: a web server and a worker that share a map, and a database that must be left alone."""
+
+import json
+import re
+
+import writes
+import yaml
+from case import case
+from cases.changes import await_fresh_answer
+from cases.existing_workloads import JOB
+from cases.installations import create_key, label_pods, write_blue_and_green
+from commands import until
+from group import addresses, is_ready
+from project import ROOT, block
+
+REPLICAS = {"my-shop": 2, "my-worker": 1}
+
+
+def write_application(group):
+    """Replaces the example's Deployment with three."""
+
+    def deployment(name, replicas, labels):
+        document = group.read("deployment.yaml")
+        document["metadata"] = {"name": name, "labels": labels}
+
+        # All new pods start at once, so that a roll-out ends before the DNS cache expires.
+        document["spec"].update(replicas=replicas, strategy={"rollingUpdate": {"maxSurge": "100%"}})
+        label_pods(document, name)
+        return document
+
+    roles = re.findall(r"`(gossip-sidecar/role: \w+)`", (ROOT / "README.md").read_text())
+    sharers = [deployment(name, REPLICAS[name], yaml.safe_load(role)) for name, role in zip(REPLICAS, roles, strict=True)]
+
+    database = deployment("database", 1, {"app": "database"})
+    database["spec"]["template"]["spec"] = {"containers": [{"name": "database", "image": "pause:1"}], **group.rack.placement}
+
+    group.write("deployment.yaml", *sharers, database)
+
+
+def database_state(group):
+    """What would differ if the database's Deployment had been changed, or its pod replaced or restarted."""
+    [deployment] = group.get("deployments?fieldSelector=metadata.name=database", "apis/apps/v1")
+    pods = group.get("pods?labelSelector=app=database")
+    return deployment["metadata"]["generation"], [(pod["metadata"]["uid"], pod["status"].get("containerStatuses")) for pod in pods]
+
+
+def prepare(group):
+    """Starts the database without the components, and writes the README's kustomization. Returns the database's state."""
+    write_application(group)
+    *_, database = yaml.safe_load_all((group.folder / "deployment.yaml").read_text())
+    group.write("database.yaml", database)
+    group.kubectl("apply", "-f", "database.yaml")
+
+    create_key(group)
+    (group.folder / "kustomization.yaml").write_text(re.sub(r"# (?=- \S+/only-labelled)", "", block("README.md", "components:")))
+
+    group.kubectl("rollout", "status", "deployment/database")
+    return database_state(group)
+
+
+def check_database(group, before):
+    after = database_state(group)
+    group.check(after == before, "the database was neither changed nor restarted", f"{before} has become {after}")
+
+
+def await_both(group, suffix=""):
+    for name in REPLICAS:
+        group.kubectl("rollout", "status", f"deployment/{name}{suffix}")
+    until("the old pods to stop", lambda: list(map(is_ready, group.pods())) == [True] * sum(REPLICAS.values()))
+
+
+def install(group):
+    group.shell(block("README.md", "kubectl apply -k"))
+    await_both(group)
+    group.set_landmark()
+
+
+def back_up(group):
+    """Runs the supplied Job with `export` as its program, and returns the map that it has printed."""
+    job = yaml.safe_load((group.repository / JOB).read_text())
+    pod = job["spec"]["template"]["spec"]
+    pod.update(group.rack.placement)
+    [program] = pod["containers"]
+    program["args"] = ["export", "--server", "localhost:4747"]
+
+    # A second try must not hide a failure of the first.
+    job["spec"]["backoffLimit"] = 0
+
+    group.write("job.yaml", job)
+    group.kubectl("apply", "-f", "job.yaml")
+    group.kubectl("wait", "--for=condition=complete", "-f", "job.yaml", "--timeout=-1s")
+
+    lines = group.kubectl("logs", f"job/{job['metadata']['name']}", "-c", program["name"]).splitlines()
+    return {record["key"]: record["value"] for record in map(json.loads, lines)}
+
+
+@case("application", ci=True, dns_cache=True, nodes=1, domain="edge.example")
+def the_readme_for_a_whole_application_in_another_domain(group):
+    database = prepare(group)
+    install(group)
+
+    usual = group.rack.dns.look_up(f"{group.service}.{group.namespace}.svc.cluster.local").addresses
+    group.check(not usual, "DNS does not know the name that the manifests give", usual)
+
+    await_fresh_answer(group)
+    group.kubectl("rollout", "restart", "deployment", *REPLICAS)
+    await_both(group)
+
+    acknowledged = writes.acknowledged(group.namespace)
+    listed = group.dns_answer().addresses & addresses(group.pods())
+    group.case.note(f"DNS lists {len(listed)} of the new pods as the Job is created")
+
+    missing = acknowledged.items() - back_up(group).items()
+    group.check(not missing, f"a backup straight after the roll-out has all {len(acknowledged)} writes", sorted(missing)[:5])
+
+    group.check_health("both Deployments have rolled")
+    check_database(group, database)
+
+
+def check_shared_budget(group):
+    pods = {pod["metadata"]["labels"]["app"]: pod for pod in group.pods()}
+    [node] = group.rack.nodes
+
+    # Keeps the replacement from starting.
+    group.kubectl("cordon", node.name)
+    until("the worker's eviction", lambda: group.evict(pods["my-worker"]))
+    group.check(not group.evict(pods["my-shop"]), "while the worker is missing, the budget keeps the web server's pods")
+
+    group.kubectl("uncordon", node.name)
+    until("the web server's eviction", lambda: group.evict(pods["my-shop"]))
+    until("the evicted pods to stop", lambda: not any(it["metadata"]["uid"] == pods["my-shop"]["metadata"]["uid"] for it in group.pods()))
+    await_both(group)
+    group.check_health("a pod of each Deployment was evicted")
+
+
+def check_new_start(group):
+    stop, wait, start = block("docs/OPERATIONS.md", "kubectl wait --for=delete").splitlines()
+    stops = [stop.replace("my-shop", name) for name in REPLICAS]
+    starts = [start.replace("my-shop --replicas=3", f"{name} --replicas={count}") for name, count in REPLICAS.items()]
+    group.shell("\n".join([*stops, wait, *starts]))
+    await_both(group)
+
+    has_old_key = ["landmark" in group.map_of(pod) for pod in group.pods()]
+    group.check(not any(has_old_key), "after the manual's steps, no pod has the old map", has_old_key)
+
+
+def check_removal(group):
+    group.customize(components=[])
+    group.kubectl("apply", "-k", ".")
+    group.shell("\n".join(re.findall(r"`(kubectl delete service.*?)`", (ROOT / "docs/OPERATIONS.md").read_text())))
+    await_both(group)
+
+    remains = [line for line in group.kubectl("get", "pods,services,pdb", "--output=yaml").splitlines() if "gossip" in line]
+    group.check(not remains, "after the removal, no pod, Service or budget has a trace of the sidecar", remains)
+
+
+@case("application-operations", nodes=1)
+def the_budget_a_new_start_and_the_removal(group):
+    database = prepare(group)
+    install(group)
+
+    check_shared_budget(group)
+    check_new_start(group)
+    check_removal(group)
+    check_database(group, database)
+
+
+@case("application-blue-green")
+def both_deployments_change_their_colour(group):
+    database = prepare(group)
+    write_blue_and_green(group)
+    for path in ["blue/kustomization.yaml", "green/kustomization.yaml"]:
+        overlay = group.read(path)
+        overlay["patches"] += json.loads(json.dumps(overlay["patches"]).replace("my-shop", "my-worker"))
+        group.write(path, overlay)
+
+    group.kubectl("apply", "-k", "blue")
+    await_both(group, "-blue")
+    group.set_landmark()
+
+    group.shell(block("deploy/README.md", "kubectl apply -k green"))
+    group.shell(block("deploy/README.md", "kubectl delete deployment my-shop-blue").replace("my-shop-blue", "my-shop-blue my-worker-blue"))
+    await_both(group, "-green")
+
+    group.check_health("blue has become green")
+    check_database(group, database)
