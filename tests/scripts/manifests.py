@@ -257,7 +257,8 @@ same("the Job's pod is a guest and no member", guest["metadata"]["labels"], {"go
 need = sizing({variable["name"]: variable["value"] for variable in sidecar(guest["spec"])["env"]})
 same("the Job's memory is what sizing prints with a key", sidecar(guest["spec"])["resources"]["limits"]["memory"], f"{need}Mi")
 
-del job["spec"]["activeDeadlineSeconds"], guest["spec"]["volumes"], sidecar(guest["spec"])["volumeMounts"], sidecar(guest["spec"])["env"][-1]
+del job["spec"]["activeDeadlineSeconds"], guest["spec"]["volumes"], sidecar(guest["spec"])["volumeMounts"]
+sidecar(guest["spec"])["env"].remove({"name": "GOSSIP_KEY_FILE", "value": "/etc/gossip/gossip.keys"})
 same("the two Jobs differ only in the key and the deadline", [job], load("deploy/job.yaml"))
 
 # As the end of k8s-deploy.yaml says.
