@@ -16,3 +16,6 @@ patches:
   - target: {kind: Deployment|StatefulSet|DaemonSet, labelSelector: "!gossip-sidecar/role,!gossip-sidecar/workload"}
     patch: |-
       - {op: add, path: /metadata/annotations/config.kubernetes.io~1path, value: bystander}
+  - target: {labelSelector: gossip-sidecar/role=member}
+    patch: |-
+      - {op: add, path: /metadata/annotations/config.kubernetes.io~1path, value: member}

@@ -16,6 +16,10 @@ patches:
   - target: {kind: StatefulSet|DaemonSet|ReplicaSet|Job|CronJob|Pod|Rollout, labelSelector: gossip-sidecar/role}
     patch: |-
       - {op: test, path: /a-workload-with-a-role-must-be-of-the-kind-that-the-component-is-for, value: true}
+  # Without ../../only-labelled, which marks the members too, a lone database beside them would pass for the main workload.
+  - target: {labelSelector: "gossip-sidecar/role=member,!gossip-sidecar/workload", annotationSelector: config.kubernetes.io/path!=member}
+    patch: |-
+      - {op: test, path: /a-member-needs-the-component-only-labelled-first, value: true}
 
   - target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
     patch: |-
