@@ -527,6 +527,7 @@ def check_mirrors(chart):
     exposed = {"ports": {"client": 7000}, "token": {"existingSecret": "writers"}, "settings": {"CLIENT_BIND": "$(MY_POD_IP)"}}
     settings = {"MY_POD_IP": None, "CLIENT_BIND": "$(MY_POD_IP)", "CLIENT_PORT": "7000", "API_TOKEN_FILE": "/etc/gossip-token/tokens"}
     chart.same("a mirror gets address, port and token", access(exposed), (settings, ["/etc/gossip-token"]))
+    chart.same("and the log's format", access({"settings": {"GOSSIP_LOG_FORMAT": "json"}})[0].get("GOSSIP_LOG_FORMAT"), "json")
 
     settings = {"CLIENT_PORT": "off", "CLIENT_SOCKET": "/run/gossip/http.sock", "API_READ_TOKEN_FILE": "/etc/gossip-read-token/tokens"}
     found = access(advice("tokens") | {"socket": {"enabled": True}})

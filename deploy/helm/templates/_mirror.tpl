@@ -74,7 +74,7 @@ env:
   {{- if contains "$(MY_POD_IP)" ($settings.CLIENT_BIND | default "") }}
   - {name: MY_POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
   {{- end }}
-  {{- range $name, $value := pick $settings "CLIENT_BIND" "CLIENT_PORT" "CLIENT_SOCKET" $token }}
+  {{- range $name, $value := pick $settings "CLIENT_BIND" "CLIENT_PORT" "CLIENT_SOCKET" "GOSSIP_LOG_FORMAT" $token }}
   - {name: {{ $name }}, value: {{ quote $value }}}
   {{- end }}
 volumeMounts:
