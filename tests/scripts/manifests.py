@@ -257,6 +257,11 @@ same("the Job's pod is a guest and no member", guest["metadata"]["labels"], {"go
 need = sizing({variable["name"]: variable["value"] for variable in sidecar(guest["spec"])["env"]})
 same("the Job's memory is what sizing prints with a key", sidecar(guest["spec"])["resources"]["limits"]["memory"], f"{need}Mi")
 
+[timeout] = [it["value"] for it in sidecar(guest["spec"])["env"] if it["name"] == "READY_TIMEOUT"]
+probe = sidecar(guest["spec"])["startupProbe"]
+longest_probing_s = probe["failureThreshold"] * (probe["periodSeconds"] + probe["timeoutSeconds"])
+same("the Job's sidecar is ended before it would be ready without the map", longest_probing_s < 60 * int(timeout.removesuffix("m")), True)
+
 del job["spec"]["activeDeadlineSeconds"], guest["spec"]["volumes"], sidecar(guest["spec"])["volumeMounts"]
 sidecar(guest["spec"])["env"].remove({"name": "GOSSIP_KEY_FILE", "value": "/etc/gossip/gossip.keys"})
 same("the two Jobs differ only in the key and the deadline", [job], load("deploy/job.yaml"))
