@@ -4,8 +4,8 @@
 //! `NAMESPACE.svc.cluster.local` then stands for the same name there. A relative name would not do:
 //! until its Service lists a pod, the queries leave the cluster, and may find a wildcard record.
 //!
-//! But some clusters' DNS serves only `cluster.local`, whatever their kubelet says. So the domain is
-//! tested with a name that every cluster has, that of its API server.
+//! But some clusters' DNS serves only `cluster.local`, whatever their kubelet says. So the domain
+//! is tested with a name that every cluster has, that of its API server.
 
 use crate::peer::dns::etc_files::{SearchOrder, is_in_hosts_file};
 use crate::peer::dns::nameserver_set::NameserverSet;
@@ -44,8 +44,8 @@ impl ClusterDomain {
         Self { platform, search_list, choice: None }
     }
 
-    /// The name to look up in place of the `written` one. Each call asks DNS anew, until a domain is
-    /// confirmed, or the names so far have listed this pod.
+    /// The name to look up in place of the `written` one. Each call asks DNS anew, until a domain
+    /// is confirmed, or the names so far have listed this pod.
     pub fn real_name(&mut self, written: &str, is_pod_listed: bool) -> String {
         let Some((stem, kubelets_domain)) = self.split(written) else { return written.to_owned() };
 
