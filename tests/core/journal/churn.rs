@@ -111,6 +111,9 @@ fn a_few_deletions_among_expiring_keys_wear_the_disk_no_more_than_overwrites() {
     let overwriting = written_beside_expiring_keys(|pod, key| pod.put(key, "", None));
     let deleting = written_beside_expiring_keys(Pod::delete);
     assert!(deleting < overwriting * 11 / 10, "{deleting} bytes against {overwriting}");
+
+    // The journal's own growth calls for three or four snapshots in that time.
+    assert!(deleting < 12_000_000, "{deleting} bytes");
 }
 
 /// Fills the map with records of a peer, which may exceed the quota by a margin.
