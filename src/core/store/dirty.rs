@@ -193,7 +193,10 @@ impl DirtySet {
     ) {
         self.bytes -= dirty_bytes(entry);
         self.settle_deferred(entry);
-        self.note_dropped(entry, hid_unexpired_value);
+
+        // An ephemeral entry ends with its value's expiry, whatever the tombstone TTL.
+        let is_revivable = !entry.is_ephemeral() || hid_unexpired_value;
+        self.note_dropped(entry, is_revivable);
 
         let restore_could_revive_key = match entry.state() {
             EntryState::Lasting | EntryState::Expiring { .. } => true,
@@ -206,7 +209,7 @@ impl DirtySet {
         };
         if restore_could_revive_key {
             self.require_snapshot();
-        } else {
+        } else if is_revivable {
             self.limit_dropped(max_store_bytes);
         }
     }
@@ -227,11 +230,9 @@ impl DirtySet {
     }
 
     /// Notes that the files may hold an entry for a key that the store lacks.
-    pub(super) fn note_dropped(&mut self, entry: &Entry, hid_unexpired_value: bool) {
+    pub(super) fn note_dropped(&mut self, entry: &Entry, is_revivable: bool) {
         self.dropped.bytes += entry.cost();
-
-        // An ephemeral entry ends with its value's expiry, whatever the tombstone TTL.
-        if !entry.is_ephemeral() || hid_unexpired_value {
+        if is_revivable {
             self.dropped.revivable_bytes += entry.cost();
         }
     }

@@ -27,7 +27,8 @@ impl Store {
     /// Notes that the files hold this record of a key that the store has dropped.
     pub(crate) fn note_only_on_disk(&mut self, record: &Entry, wall_ms: u64) {
         let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
-        self.dirty.note_dropped(record, record.precedes_expiry(purge_horizon_ms));
+        let is_revivable = !record.is_ephemeral() || record.precedes_expiry(purge_horizon_ms);
+        self.dirty.note_dropped(record, is_revivable);
     }
 
     /// Repeats the purges that the journal's writer had made by `horizon_ms`. That time comes from
