@@ -28,19 +28,19 @@ watermarks "there is only one" store/expiry_watermarks.rs 'ms / ERA_MS
 }'
 watermarks "they are told only once" exchange/mod.rs 'if self.summary.watermarks_told != level {' 'if self.summary.watermarks_told.is_none() {'
 
-absence "a guest ends an isolation" gossip/rejoin.rs \
+absence "a guest ends an isolation" gossip/lifecycle/rejoin.rs \
     'if is_in_touch {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'
 absence "a guest takes the only tombstones away" exchange/conclusions.rs \
     'if !is_confirmed && ' 'if self.gaps.peer_will_lack && '
-absence "a guest carries the keys of a pod that was cut off to the group" gossip/rejoin.rs \
+absence "a guest carries the keys of a pod that was cut off to the group" gossip/lifecycle/rejoin.rs \
     '= summary.is_guest && summary.peer_is_isolated' '= false && summary.peer_is_isolated'
-returning "one bystander uses up the wait of all" gossip/rejoin.rs 'if peer_kind == PeerKind::Bystander &&' 'if false &&'
+returning "one bystander uses up the wait of all" gossip/lifecycle/rejoin.rs 'if peer_kind == PeerKind::Bystander &&' 'if false &&'
 
 lone_pod() {
     mutation "lone pods: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::lone_pods
 }
-lone_pod "one DNS answer makes a pod alone" gossip/group.rs 'has_lasted && is_list' '(has_lasted || true) && is_list'
-lone_pod "a DNS outage counts as being alone" gossip/group.rs '&& !members.discovery.is_silent()' ''
+lone_pod "one DNS answer makes a pod alone" gossip/membership/group.rs 'has_lasted && is_list' '(has_lasted || true) && is_list'
+lone_pod "a DNS outage counts as being alone" gossip/membership/group.rs '&& !members.discovery.is_silent()' ''
 lone_pod "a guest's TOMBSTONE_TTL is adopted" exchange/conclusions.rs 'if !self.summary.peer_is_draining {' 'if true {'
-lone_pod "each Job waits for a single replica" gossip/rejoin.rs 'can_ask_peers && !is_alone' 'can_ask_peers'
-lone_pod "a guest keeps a pod from being alone" gossip/group.rs 'member.process.is_some() && !member.is_guest();' 'member.process.is_some();'
+lone_pod "each Job waits for a single replica" gossip/lifecycle/rejoin.rs 'can_ask_peers && !is_alone' 'can_ask_peers'
+lone_pod "a guest keeps a pod from being alone" gossip/membership/group.rs 'member.process.is_some() && !member.is_guest();' 'member.process.is_some();'

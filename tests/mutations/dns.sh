@@ -11,7 +11,7 @@ mutation "a dead nameserver is waited for every time" src/peer/dns/nameserver_se
     ' && !seems_dead(questions, name, server)' '' --test node_tests resolver::a_dead_nameserver
 mutation "a lost query is not resent" src/peer/dns/nameservers.rs \
     'self.send_unanswered(socket, Edns::Offered)?;' '' --test node_tests resolver::a_nameserver_that_has_lost
-mutation "an unconfirmed denial does not make a pod wait" src/core/gossip/discovery.rs \
+mutation "an unconfirmed denial does not make a pod wait" src/core/gossip/membership/discovery.rs \
     'resolution == Resolution::Unconfirmed' 'false' --test core_tests unconfirmed_denial
 mutation "the system's addresses outweigh a nameserver's" src/peer/dns/resolver.rs \
     'if from_nameservers.as_ref()' 'if from_system.is_empty() && from_nameservers.as_ref()' --test node_tests resolver::a_nameservers_addresses

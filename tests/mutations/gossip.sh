@@ -1,130 +1,130 @@
 # shellcheck shell=bash
 # The rules of src/core/gossip that tests/scripts/mutations.sh breaks.
 
-mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/rejoin.rs '.or(Some(newest))' '.max(Some(newest))'
-waits "a write sits out the timer" scheduler.rs ' || asked.revision < self.sync_point.revision' ''
-waits "replicas sit out the timer after a newcomer" scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
-serving "they hold nobody back" lifecycle.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
-serving "silent DNS holds nobody back" lifecycle.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
-serving "the wait never ends" lifecycle.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
-serving "a starting pod counts as one" group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
-serving "one out of reach is not waited for" confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
-serving "a write needs no ack" confirmations.rs 'if reaches_peer ||' 'if reaches_peer || true ||'
+mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/lifecycle/rejoin.rs '.or(Some(newest))' '.max(Some(newest))'
+waits "a write sits out the timer" schedule/scheduler.rs ' || asked.revision < self.sync_point.revision' ''
+waits "replicas sit out the timer after a newcomer" schedule/scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
+serving "they hold nobody back" lifecycle/readiness.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
+serving "silent DNS holds nobody back" lifecycle/readiness.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
+serving "the wait never ends" lifecycle/readiness.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
+serving "a starting pod counts as one" membership/group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
+serving "one out of reach is not waited for" membership/confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
+serving "a write needs no ack" membership/confirmations.rs 'if reaches_peer ||' 'if reaches_peer || true ||'
 joining "a pod leaves without a word" gossip/drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
-serving "any pod ends the degraded state" degraded.rs 'peer.map_status == MapStatus::Whole && is' 'is'
-serving "a new pod skips one that it never met" confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
-serving "older releases must give evidence" members.rs 'self.departures.note_mixed(0, now_ms);' ''
-serving "nobody hears that the group was mixed" peer_exchange.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
-serving "nobody hears who has left" members.rs 'self.update(address, |member| member.is_said_to_drain = true);' ''
-serving "the last pod needs an ack" confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
-serving "a pod that is cut off takes itself for the last" group.rs '.chain(given_up)' '.chain(given_up.take(0))'
-serving "a guest takes itself for the last pod" group.rs 'members.discovery.is_pod()' 'true'
-serving "a guest is not introduced" members.rs 'None => member.is_alive(),' 'None => !member.is_unavailable(),'
-serving "a drain excuses an address for ever" members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
-serving "one that only the second Service names is no peer" members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
-serving "the second Service is looked up on demand only" discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
+serving "any pod ends the degraded state" lifecycle/degraded.rs 'peer.map_status == MapStatus::Whole && is' 'is'
+serving "a new pod skips one that it never met" membership/confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
+serving "older releases must give evidence" membership/members.rs 'self.departures.note_mixed(0, now_ms);' ''
+serving "nobody hears that the group was mixed" membership/peer_exchange.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
+serving "nobody hears who has left" membership/members.rs 'self.update(address, |member| member.is_said_to_drain = true);' ''
+serving "the last pod needs an ack" membership/confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
+serving "a pod that is cut off takes itself for the last" membership/group.rs '.chain(given_up)' '.chain(given_up.take(0))'
+serving "a guest takes itself for the last pod" membership/group.rs 'members.discovery.is_pod()' 'true'
+serving "a guest is not introduced" membership/members.rs 'None => member.is_alive(),' 'None => !member.is_unavailable(),'
+serving "a drain excuses an address for ever" membership/members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
+serving "one that only the second Service names is no peer" membership/members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
+serving "the second Service is looked up on demand only" membership/discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
 
-last_copy "a timeout gives the map" gossip/degraded.rs 'self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);' 'self.ends_ms = 0;'
-last_copy "the degraded state is not inherited" gossip/lifecycle.rs 'self.inherit_degraded(members, uptime_ms);' ''
-last_copy "a degraded pod claims the map" gossip/lifecycle.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
-last_copy "a pod may leave DNS unreached" gossip/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
-last_copy "any degraded state ends by a comparison" gossip/degraded.rs '(has_restored_map || is' '(true || has_restored_map || is'
-last_copy "a restored map is no evidence" gossip/degraded.rs '(has_restored_map || is' '(has_restored_map && false || is'
-last_copy "a peer with the map is no evidence" gossip/degraded.rs 'peer.map_status == MapStatus::Whole && is' 'false && is'
-last_copy "unread files are taken for none" gossip/lifecycle.rs '=> MapStatus::Unread,' '=> MapStatus::Starting,'
-last_copy "a pod gives up its files for any peer's keys" gossip/peer_exchange.rs 'process.map_status == MapStatus::Whole' 'process.map_status == MapStatus::Whole || true'
+last_copy "a timeout gives the map" gossip/lifecycle/degraded.rs 'self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);' 'self.ends_ms = 0;'
+last_copy "the degraded state is not inherited" gossip/lifecycle/readiness.rs 'self.inherit_degraded(members, uptime_ms);' ''
+last_copy "a degraded pod claims the map" gossip/lifecycle/readiness.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
+last_copy "a pod may leave DNS unreached" gossip/membership/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
+last_copy "any degraded state ends by a comparison" gossip/lifecycle/degraded.rs '(has_restored_map || is' '(true || has_restored_map || is'
+last_copy "a restored map is no evidence" gossip/lifecycle/degraded.rs '(has_restored_map || is' '(has_restored_map && false || is'
+last_copy "a peer with the map is no evidence" gossip/lifecycle/degraded.rs 'peer.map_status == MapStatus::Whole && is' 'false && is'
+last_copy "unread files are taken for none" gossip/lifecycle/readiness.rs '=> MapStatus::Unread,' '=> MapStatus::Starting,'
+last_copy "a pod gives up its files for any peer's keys" gossip/membership/peer_exchange.rs 'process.map_status == MapStatus::Whole' 'process.map_status == MapStatus::Whole || true'
 last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.params.is_guest' 'store.is_draining()'
-joining "a guest makes up a map" gossip/lifecycle.rs ' if is_guest =>' ' if is_guest && false =>'
-last_copy "a guest that is cut off gives the map" gossip/lifecycle.rs ' && self.role != Role::CutOffGuest' ''
+joining "a guest makes up a map" gossip/lifecycle/readiness.rs ' if is_guest =>' ' if is_guest && false =>'
+last_copy "a guest that is cut off gives the map" gossip/lifecycle/readiness.rs ' && self.role != Role::CutOffGuest' ''
 
-degraded "a degraded pod ends the wait for a serving one" gossip/lifecycle.rs '&& has_left(address)' '&& (has_left(address) || true)'
-degraded "an outdated list is watched" gossip/degraded.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
-degraded "an outdated list excuses a pod" gossip/members.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
-degraded "a pod that waits passes none on" gossip/lifecycle.rs 'Degraded::while_waiting(members, uptime_ms).or(' 'None.or('
-degraded "a degraded group waits for dead pods" gossip/lifecycle.rs 'if has_degraded_peer &&' 'if false && has_degraded_peer &&'
-degraded "a degraded group waits for pods that have left" gossip/lifecycle.rs '&& has_left(address)' '&& has_left(address) && false'
-degraded "the first degraded peer ends the wait" gossip/lifecycle.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
-degraded "each pod has an hour of its own" gossip/degraded.rs 'left_ms.min(MAX_DEGRADED_MS)' 'left_ms.max(MAX_DEGRADED_MS)'
-degraded "a pod inherits its own degraded state" gossip/degraded.rs 'own.cause().is_none() || self' 'true || own.cause().is_none() || self'
-degraded "an earlier degraded state is ignored" gossip/degraded.rs 'self.ends_ms + SAME_ORIGIN_MS < own.ends_ms' 'false'
-degraded "pods that turn up late are no evidence" gossip/degraded.rs '|| is_nothing_elsewhere)' '|| (is_nothing_elsewhere && false))'
-degraded "a peer's unread files raise none" gossip/degraded.rs '} else if has_unread_files(members) {' '} else if false {'
-degraded "a peer's unread files are compared" gossip/degraded.rs ' && !has_unread_files(members)' ''
+degraded "a degraded pod ends the wait for a serving one" gossip/lifecycle/readiness.rs '&& has_left(address)' '&& (has_left(address) || true)'
+degraded "an outdated list is watched" gossip/lifecycle/degraded.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
+degraded "an outdated list excuses a pod" gossip/membership/members.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
+degraded "a pod that waits passes none on" gossip/lifecycle/readiness.rs 'Degraded::while_waiting(members, uptime_ms).or(' 'None.or('
+degraded "a degraded group waits for dead pods" gossip/lifecycle/readiness.rs 'if has_degraded_peer &&' 'if false && has_degraded_peer &&'
+degraded "a degraded group waits for pods that have left" gossip/lifecycle/readiness.rs '&& has_left(address)' '&& has_left(address) && false'
+degraded "the first degraded peer ends the wait" gossip/lifecycle/readiness.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
+degraded "each pod has an hour of its own" gossip/lifecycle/degraded.rs 'left_ms.min(MAX_DEGRADED_MS)' 'left_ms.max(MAX_DEGRADED_MS)'
+degraded "a pod inherits its own degraded state" gossip/lifecycle/degraded.rs 'own.cause().is_none() || self' 'true || own.cause().is_none() || self'
+degraded "an earlier degraded state is ignored" gossip/lifecycle/degraded.rs 'self.ends_ms + SAME_ORIGIN_MS < own.ends_ms' 'false'
+degraded "pods that turn up late are no evidence" gossip/lifecycle/degraded.rs '|| is_nothing_elsewhere)' '|| (is_nothing_elsewhere && false))'
+degraded "a peer's unread files raise none" gossip/lifecycle/degraded.rs '} else if has_unread_files(members) {' '} else if false {'
+degraded "a peer's unread files are compared" gossip/lifecycle/degraded.rs ' && !has_unread_files(members)' ''
 degraded "a pod with unread files is sent the map in vain" exchange/mod.rs 'self.say_full(0);' ''
 degraded "a restart ends it" disk/unready_marker.rs '(Self::Degraded, format!("doubted {until_ms}\n"))' '(Self::Degraded, format!("{until_ms}\n"))'
 degraded "a file keeps it for ever" disk/unready_marker.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
-degraded "files that are read late take the map away" gossip/lifecycle.rs 'if !self.has_map() {' 'if !self.has_map() || true {'
-degraded "a failing second Service holds everybody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
-degraded "a failing second Service holds nobody back" gossip/lifecycle.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
-mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
-mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
-mutation "a snapshot forgets the processes before its writer" src/core/gossip/rejoin.rs \
+degraded "files that are read late take the map away" gossip/lifecycle/readiness.rs 'if !self.has_map() {' 'if !self.has_map() || true {'
+degraded "a failing second Service holds everybody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
+degraded "a failing second Service holds nobody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
+mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/lifecycle/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
+mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/membership/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
+mutation "a snapshot forgets the processes before its writer" src/core/gossip/lifecycle/rejoin.rs \
     'if self.is_rejoining_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
-mutation "a snapshot is sent before the peers were asked" src/core/gossip/rejoin.rs \
+mutation "a snapshot is sent before the peers were asked" src/core/gossip/lifecycle/rejoin.rs \
     'store.root().count > 0' 'false' --test core_tests power_cuts::
-mutation "any peer vouches for a snapshot" src/core/gossip/rejoin.rs \
+mutation "any peer vouches for a snapshot" src/core/gossip/lifecycle/rejoin.rs \
     '!summary.peer_is_starting && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
-mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/rejoin.rs \
+mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/lifecycle/rejoin.rs \
     '= has_peer_all &&' '= (has_peer_all || true) &&' --test core_tests snapshot::
-mutation "half a comparison is a deletion report on a snapshot" src/core/gossip/rejoin.rs \
+mutation "half a comparison is a deletion report on a snapshot" src/core/gossip/lifecycle/rejoin.rs \
     'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
-mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/rejoin.rs \
+mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/lifecycle/rejoin.rs \
     'attempt.is_overdue(uptime_ms) && !params.is_isolated' 'attempt.is_overdue(uptime_ms)' --test core_tests snapshot::
-mutation "a full member keeps others from exiting" src/core/gossip/confirmations.rs \
+mutation "a full member keeps others from exiting" src/core/gossip/membership/confirmations.rs \
     'process.filled_revision >= self.revision' 'process.filled_revision > self.revision.max(1 << 60)' --test core_tests scheduler::members
-mutation "what found no room is sent again at once" src/core/gossip/events.rs \
+mutation "what found no room is sent again at once" src/core/gossip/schedule/events.rs \
     'Some(_) if summary.is_either_side_full =>' 'Some(_) if summary.is_either_side_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
-mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle.rs \
+mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle/readiness.rs \
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0' --lib lifecycle::
-mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle.rs \
+mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle/readiness.rs \
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms == u64::MAX' --lib lifecycle::
-mutation "a node is ready after a while though its peers refuse it" src/core/gossip/lifecycle.rs \
+mutation "a node is ready after a while though its peers refuse it" src/core/gossip/lifecycle/readiness.rs \
     'blocked_at_ms + self.silence_ms()' 'blocked_at_ms * 0 + self.silence_ms()' --test core_tests scenarios::roll_outs
-mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle.rs \
+mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle/readiness.rs \
     ' && self.blocked_at_ms(members).is_none() {' ' {' --test core_tests scenarios::roll_outs
-mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/members.rs \
+mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/membership/members.rs \
     '&& !summary.peer_is_starting &&' '&&' --test core_tests scenarios::roll_outs
-mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/group.rs \
+mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/membership/group.rs \
     'members.discovery.lists_us() && members.all().is_empty()' 'members.all().is_empty()' --test core_tests scheduler::discovery
-mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/discovery.rs \
+mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/membership/discovery.rs \
     'Self::Unknown => return None,' 'Self::Unknown => (Coverage::Empty, Vec::new()),' --test core_tests scenarios::promises
-mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/discovery.rs \
+mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/membership/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests scenarios::dns
-mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/discovery.rs \
+mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/membership/discovery.rs \
     'Self::Complete(_) | Self::NotYet' 'Self::Complete(_)' --test core_tests scenarios::dns
-mutation "DNS: replicas=all goes by a stale list" src/core/gossip/confirmations.rs \
+mutation "DNS: replicas=all goes by a stale list" src/core/gossip/membership/confirmations.rs \
     'discovery.is_fresh(now_ms)' 'discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
-mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/members.rs \
+mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/membership/members.rs \
     'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scheduler::discovery
-mutation "DNS: a load balancer counts as all pods" src/core/gossip/group.rs \
+mutation "DNS: a load balancer counts as all pods" src/core/gossip/membership/group.rs \
     'members.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
-cache "only a join makes a member of an unlisted pod" members.rs 'self.unlisted_peers.contact_candidates();' ''
-cache "callers are not remembered" members.rs 'self.unlisted_peers.note_met(address, now_ms);' ''
-cache "what a peer names is ignored" members.rs 'self.unlisted_peers.note_named(address, now_ms);' ''
-cache "an old answer removes the pods of a fresh one" members.rs 'if may_be_there {' 'if may_be_there && false {'
-cache "an omitted pod takes no introductions" members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
-cache "a pod whose peers are unavailable takes none" members.rs 'self.listed().all(Member::is_unavailable)' 'false'
-cache "every pod takes them" members.rs 'self.listed().all(Member::is_unavailable)' 'true'
-cache "a new pod that is listed asks for none" members.rs 'if is_new || self.join.is_calling() ||' 'if is_new && false ||'
-cache "contact prolongs an unlisted peer" unlisted_peers.rs 'now_ms < unlisted_peer.expires_ms' 'now_ms < unlisted_peer.forgotten_ms'
-cache "the next contact counts as the first" unlisted_peers.rs 'unlisted_peer.forgotten_ms = now_ms + lifetime_ms;' ''
-cache "an unlisted pod counts like a listed one" confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
-cache "an unlisted pod never counts" confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
-cache "an answer without the pod is believed" discovery.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
-cache "the declared time is ignored" lifecycle.rs 'if discovery.is_cache_time_declared()' 'if false'
-cache "the wait outlasts an older startup probe" lifecycle.rs 'if discovery.is_cache_time_declared()' 'if true'
-cache "a pod that is ready by the clock denies keys" lifecycle.rs 'self.phase <= Phase::AwaitingFreshDns' 'self.phase < Phase::AwaitingFreshDns'
-cache "peers that DNS reveals late get no time" lifecycle.rs 'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1'
+cache "only a join makes a member of an unlisted pod" membership/members.rs 'self.unlisted_peers.contact_candidates();' ''
+cache "callers are not remembered" membership/members.rs 'self.unlisted_peers.note_met(address, now_ms);' ''
+cache "what a peer names is ignored" membership/members.rs 'self.unlisted_peers.note_named(address, now_ms);' ''
+cache "an old answer removes the pods of a fresh one" membership/members.rs 'if may_be_there {' 'if may_be_there && false {'
+cache "an omitted pod takes no introductions" membership/members.rs 'self.discovery.omits_us() || self.listed()' 'self.listed()'
+cache "a pod whose peers are unavailable takes none" membership/members.rs 'self.listed().all(Member::is_unavailable)' 'false'
+cache "every pod takes them" membership/members.rs 'self.listed().all(Member::is_unavailable)' 'true'
+cache "a new pod that is listed asks for none" membership/members.rs 'if is_new || self.join.is_calling() ||' 'if is_new && false ||'
+cache "contact prolongs an unlisted peer" membership/unlisted_peers.rs 'now_ms < unlisted_peer.expires_ms' 'now_ms < unlisted_peer.forgotten_ms'
+cache "the next contact counts as the first" membership/unlisted_peers.rs 'unlisted_peer.forgotten_ms = now_ms + lifetime_ms;' ''
+cache "an unlisted pod counts like a listed one" membership/confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
+cache "an unlisted pod never counts" membership/confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
+cache "an answer without the pod is believed" membership/discovery.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
+cache "the declared time is ignored" lifecycle/readiness.rs 'if discovery.is_cache_time_declared()' 'if false'
+cache "the wait outlasts an older startup probe" lifecycle/readiness.rs 'if discovery.is_cache_time_declared()' 'if true'
+cache "a pod that is ready by the clock denies keys" lifecycle/readiness.rs 'self.phase <= Phase::AwaitingFreshDns' 'self.phase < Phase::AwaitingFreshDns'
+cache "peers that DNS reveals late get no time" lifecycle/readiness.rs 'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1'
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
-cache "a guest is taken for a new pod" members.rs '&& summary.peer_asks_for_addresses' ''
+cache "a guest is taken for a new pod" membership/members.rs '&& summary.peer_asks_for_addresses' ''
 replacement "the last copy does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'
 replacement "the last copy waits for ever" '< self.last_copy_timeout_ms;' '< 99 * self.last_copy_timeout_ms;'
 replacement "a pod whose peer stays waits too" ' && unconfirmed > 0' ' && unconfirmed < u64::MAX'
 replacement "a pod without keys waits too" 'store.live() > 0 && unconfirmed' 'unconfirmed'
 replacement "a guest waits too" 'members.discovery.is_pod() && store' 'store'
-mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle.rs \
+mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle/readiness.rs \
     'self.is_searching() && may_have_peers' 'false && may_have_peers' --test core_tests scheduler::discovery
-mutation "a node that drains contacts only those that respond" src/core/gossip/scheduler.rs \
+mutation "a node that drains contacts only those that respond" src/core/gossip/schedule/scheduler.rs \
     'members.end_back_offs(now_ms);' '' --test core_tests scheduler::waiting
 mutation "a node exits before others have everything" src/core/gossip/drain.rs \
     'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || elapsed_ms > 0)' --lib gossip::drain::
@@ -139,62 +139,62 @@ mutation "a drain never ends" src/core/gossip/drain.rs \
 mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs \
     'is_list_current && group::may_exit_alone(members)' 'is_list_current && !group::may_exit_alone(members) && revision == 0' \
     --lib gossip::drain::
-mutation "a node counts once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
-mutation "a replica that no longer responds counts" src/core/gossip/member.rs \
+mutation "a node counts once for each of its addresses" src/core/gossip/membership/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
+mutation "a replica that no longer responds counts" src/core/gossip/membership/member.rs \
     'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }' --test core_tests scheduler::members
-mutation "a replica need not respond again after a newcomer" src/core/gossip/members.rs \
+mutation "a replica need not respond again after a newcomer" src/core/gossip/membership/members.rs \
     'has_responded_since(self.newcomer_response)' 'has_responded_since(0)' --test core_tests scheduler::members
-mutation "nodes that all drain let each other go" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),' --test core_tests scheduler::members
-mutation "the drain counts on what was confirmed before it" src/core/gossip/members.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
-mutation "replicas=all counts who has not confirmed" src/core/gossip/confirmations.rs \
+mutation "nodes that all drain let each other go" src/core/gossip/membership/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),' --test core_tests scheduler::members
+mutation "the drain counts on what was confirmed before it" src/core/gossip/membership/members.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
+mutation "replicas=all counts who has not confirmed" src/core/gossip/membership/confirmations.rs \
     '!self.include(member)' '!Self::of(self.members, 0).include(member)' --test core_tests scheduler::members
-mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/member.rs \
+mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/membership/member.rs \
     'streak.since_ms + SETTLED_MS' 'streak.since_ms' --test core_tests scheduler::transitions
-mutation "an address that is missing from one answer has left" src/core/gossip/transitions.rs \
+mutation "an address that is missing from one answer has left" src/core/gossip/membership/transitions.rs \
     'get_or_insert(now_ms) + SETTLED_MS' 'get_or_insert(now_ms) + 0 * SETTLED_MS' --test core_tests scheduler::transitions
-mutation "what never responded is said to be back" src/core/gossip/transitions.rs \
+mutation "what never responded is said to be back" src/core/gossip/membership/transitions.rs \
     '(FailingFromTheStart, Transition::Failing)' '(FailingAfterJoining, Transition::Failing)' --test core_tests scheduler::transitions
-mutation "a peer that has failed once waits for its round" src/core/gossip/scheduler.rs \
+mutation "a peer that has failed once waits for its round" src/core/gossip/schedule/scheduler.rs \
     '!member.keeps_failing()' 'false' --test core_tests scheduler::transitions
-mutation "a peer has everything, says a node of which none has" src/core/gossip/confirmations.rs \
+mutation "a peer has everything, says a node of which none has" src/core/gossip/membership/confirmations.rs \
     'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)' --test core_tests scheduler::members
-promise "nodes that drain count on each other" src/core/gossip/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),'
-promise "a node is counted once for each of its addresses" src/core/gossip/confirmations.rs 'nodes.dedup();' ''
-promise "a replica that was replaced still counts" src/core/gossip/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
-promise "a replica that is gone still counts" src/core/gossip/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }'
+promise "nodes that drain count on each other" src/core/gossip/membership/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),'
+promise "a node is counted once for each of its addresses" src/core/gossip/membership/confirmations.rs 'nodes.dedup();' ''
+promise "a replica that was replaced still counts" src/core/gossip/membership/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
+promise "a replica that is gone still counts" src/core/gossip/membership/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }'
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || elapsed_ms > 0)'
-mutation "a second exchange is opened with a peer" src/core/gossip/calls.rs \
+mutation "a second exchange is opened with a peer" src/core/gossip/schedule/calls.rs \
     'call.peer == member.address' 'call.peer == member.address && false' \
     --test core_tests scheduler::
-mutation "a forwarder that does not respond is waited for" src/core/gossip/calls.rs \
+mutation "a forwarder that does not respond is waited for" src/core/gossip/schedule/calls.rs \
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
-mutation "exchanges that take long leave no room" src/core/gossip/calls.rs \
+mutation "exchanges that take long leave no room" src/core/gossip/schedule/calls.rs \
     'additional().min(MAX_SLOW)' 'additional().min(0)' --test core_tests scheduler::
-mutation "a busy peer has failed" src/core/gossip/scheduler.rs \
+mutation "a busy peer has failed" src/core/gossip/schedule/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
-mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/scheduler.rs \
+mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/schedule/scheduler.rs \
     'member.wanted = member.wanted.max(call.wanted);' '' --test core_tests scheduler::rounds
-mutation "a peer that always has more is asked for ever" src/core/gossip/scheduler.rs \
+mutation "a peer that always has more is asked for ever" src/core/gossip/schedule/scheduler.rs \
     'member.futile_calls <= MAX_FUTILE_CALLS' 'true' --test core_tests scheduler::pacing
-mutation "a large map is fetched by rounds" src/core/gossip/scheduler.rs \
+mutation "a large map is fetched by rounds" src/core/gossip/schedule/scheduler.rs \
     'if moved_records { 0 }' 'if moved_records && false { 0 }' --test core_tests scheduler::pacing
-mutation "a refused caller is not looked up" src/core/gossip/scheduler.rs \
+mutation "a refused caller is not looked up" src/core/gossip/schedule/scheduler.rs \
     'Event::Refused(_) => members.discovery.hurry(now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
-mutation "truncated answers do not add up" src/core/gossip/discovery.rs \
+mutation "truncated answers do not add up" src/core/gossip/membership/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
-mutation "rest: a node rests although nobody calls it" src/core/gossip/rounds.rs \
+mutation "rest: a node rests although nobody calls it" src/core/gossip/schedule/rounds.rs \
     'is_called && group' '(is_called || true) && group' --test core_tests scenarios::rest
-mutation "rest: rounds form no ring" src/core/gossip/rounds.rs \
+mutation "rest: rounds form no ring" src/core/gossip/schedule/rounds.rs \
     'self.cycle.extend(successor);' '' --test core_tests scenarios::rest
-mutation "rest: the interval outgrows the tombstones" src/core/gossip/rounds.rs \
+mutation "rest: the interval outgrows the tombstones" src/core/gossip/schedule/rounds.rs \
     'ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'ttl_ms' --test core_tests scenarios::rest
-news "a slow forwarder stays" gossip/member.rs ' && !self.is_slow' ''
-news "the rounds of a large group leave the ring" gossip/rounds.rs 'self.has_map_changed && self.is_in_order' 'self.has_map_changed && self.is_in_order && false'
-mutation "a node rests before it has seen every peer" src/core/gossip/member.rs \
+news "a slow forwarder stays" gossip/membership/member.rs ' && !self.is_slow' ''
+news "the rounds of a large group leave the ring" gossip/schedule/rounds.rs 'self.has_map_changed && self.is_in_order' 'self.has_map_changed && self.is_in_order && false'
+mutation "a node rests before it has seen every peer" src/core/gossip/membership/member.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
-returning "a node that was cut off asks nobody first" gossip/rejoin.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
+returning "a node that was cut off asks nobody first" gossip/lifecycle/rejoin.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'
 mutation "rejoin: a write during a drain is saved unconfirmed" src/core/gossip/drain.rs \
     'store.close_to_peers();' '' --test core_tests scenarios::absences

@@ -10,5 +10,5 @@ news "what an exchange has brought is not passed on" push/reader.rs 'store.pass_
 news "a full forwarder acknowledges" push/reader.rs '!is_stored && self.is_passing_on()' '!is_stored && false'
 news "a rejoining node takes old values" push/reader.rs 'if params.postpones(' 'if false && params.postpones('
 news "a flood is not batched" gossip/gossip_loop.rs '> limit' '> 1_000 * limit'
-news "untried addresses get no reserved slot" gossip/calls.rs 'self.reserved_slots() > 0' 'in_doubt < MAX_IN_DOUBT'
-news "untried addresses get the last slot" gossip/calls.rs '+ self.reserved_slots() <' '+ RESERVED_FOR_DELIVERIES <'
+news "untried addresses get no reserved slot" gossip/schedule/calls.rs 'self.reserved_slots() > 0' 'in_doubt < MAX_IN_DOUBT'
+news "untried addresses get the last slot" gossip/schedule/calls.rs '+ self.reserved_slots() <' '+ RESERVED_FOR_DELIVERIES <'

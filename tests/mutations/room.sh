@@ -13,7 +13,7 @@ room_test() {
 room "shortcut: a tombstone stays until its value would have expired" store/expiry.rs 'if has_deadline &&' 'if now_ms == u64::MAX && has_deadline &&'
 room "shortcut: a pod evicts its oldest tombstones" store/expiry.rs \
     'let ttl_waits = [' 'self.last_horizon_ms += 1 << 32; let ttl_waits = ['
-room "shortcut: a setting is forgotten once DNS omits its pod" gossip/tombstone_ttls.rs \
+room "shortcut: a setting is forgotten once DNS omits its pod" gossip/membership/tombstone_ttls.rs \
     'departures.has_drained(stated.address, now_ms);' \
     'departures.has_drained(stated.address, now_ms) || !members.iter().any(|pod| pod.address == stated.address);'
 room "shortcut: tombstones count less" store/entry.rs 'value_cost.max(EXPIRY_OVERHEAD_BYTES)' 'value_cost'
@@ -32,23 +32,23 @@ room "shortcut: a full pod stays unready" exchange/conclusions.rs 'let Some(peer
     'let huge = crate::core::store::Size { value_bytes: u64::MAX, ..store.size() }; let Some(peer_size) = larger_peer.or(store.is_full().then_some(huge)) else'
 room_test "shortcut: the usual TOMBSTONE_TTL is shorter" wire/dialect.rs '= 24 * 3_600_000;' '= 600_000;' scenarios::tombstone_ttls
 
-room "the setting of a pod that has drained counts for an hour" gossip/tombstone_ttls.rs '(!stated.has_drained || unknown_pod.is_some())' 'true'
-room "a listed pod that has never answered holds nothing up" gossip/tombstone_ttls.rs ' || unknown_pod.is_some())' ')'
+room "the setting of a pod that has drained counts for an hour" gossip/membership/tombstone_ttls.rs '(!stated.has_drained || unknown_pod.is_some())' 'true'
+room "a listed pod that has never answered holds nothing up" gossip/membership/tombstone_ttls.rs ' || unknown_pod.is_some())' ')'
 room "a silent pod's setting is not passed on" exchange/mod.rs 'lines.push(Extension::Keeps { ttl_ms, pod });' 'let _ = (ttl_ms, pod);'
-room "a guest goes by its own setting" gossip/tombstone_ttls.rs ' || self.is_guest)' ')'
-room "a pod counts its absence by its own setting" gossip/rejoin.rs 'members.tombstone_ttls.shortest_ms(' '('
+room "a guest goes by its own setting" gossip/membership/tombstone_ttls.rs ' || self.is_guest)' ')'
+room "a pod counts its absence by its own setting" gossip/lifecycle/rejoin.rs 'members.tombstone_ttls.shortest_ms(' '('
 room "a rewrite has no slack" store/map.rs 'expires_ms + REWRITE_SLACK_MS' 'expires_ms + REWRITE_SLACK_MS * 0'
-room "a roll-back does not stall" gossip/lifecycle.rs '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))'
+room "a roll-back does not stall" gossip/lifecycle/readiness.rs '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))'
 room "tombstones crowd out values in a roll-back" exchange/room.rs 'record.is_tombstone()
 ' 'false && record.is_tombstone()
 '
 room "a stalemate is compared again and again" exchange/comparison.rs 'if !is_known {' 'if !is_known || true {'
 room "a full pod is isolated" exchange/conclusions.rs 'self.summary.lacks_only_room && is_best_peer' 'false && is_best_peer'
-room "a pod rests by calling only its full successor" gossip/rounds.rs 'if stand_in.is_some() &&' 'if false &&'
+room "a pod rests by calling only its full successor" gossip/schedule/rounds.rs 'if stand_in.is_some() &&' 'if false &&'
 
-room_test "a group with a full pod never rests" gossip/member.rs ' || self.is_in_stalemate)' ')' scenarios::full
+room_test "a group with a full pod never rests" gossip/membership/member.rs ' || self.is_in_stalemate)' ')' scenarios::full
 room_test "a full peer makes an outgrown pod ready" gossip/state.rs '!(summary.peer_is_full &&' '!(false &&' scenarios::full
-room_test "nobody asks whether a silent pod has drained" gossip/peer_exchange.rs '.chain(silent_ttl_sources)' '.chain(silent_ttl_sources.take(0))' scenarios::tombstone_ttls
+room_test "nobody asks whether a silent pod has drained" gossip/membership/peer_exchange.rs '.chain(silent_ttl_sources)' '.chain(silent_ttl_sources.take(0))' scenarios::tombstone_ttls
 room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_small &&' 'if false && is_small &&' exchange::full
 room_test "deleted logins leave no reserve" store/map.rs 'set_had_ttl(entry.is_tombstone() &&' 'set_had_ttl(false &&' store::quota
 room_test "a late deletion of a login ends at once" store/expiry.rs '.filter(|_| !is_early_record(record, now_ms))' '' store::tombstones
@@ -59,7 +59,7 @@ room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_qu
 
 # Large maps, and old groups.
 room_test "full maps are compared in one go" exchange/comparison.rs 'self.walk == Walk::Whole &&' 'false &&' exchange::full
-room_test "full maps are compared in every round" gossip/rounds.rs '.max(rests_until_ms)' '' scenarios::full
+room_test "full maps are compared in every round" gossip/schedule/rounds.rs '.max(rests_until_ms)' '' scenarios::full
 room "purged tombstones stay in the files" store/dirty.rs \
     'self.dropped.revivable_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
 room_test "expired keys have the files rewritten" store/dirty.rs '!entry.is_ephemeral() || hid_unexpired_value' 'true' journal::churn

@@ -66,10 +66,10 @@ mutation "the others' clocks are forgotten between rare rounds" src/core/store/p
         if jump_ms.unsigned_abs() > ROUNDING_MS {' --test core_tests scenarios::clocks
 mutation "a node that comes back elsewhere has two votes" src/core/store/peer_clocks.rs \
     'peers.clamp(1, MAX_CLOCKS)' 'peers.max(MAX_CLOCKS)' --lib peer_clocks::
-mutation "an isolation of any length counts" src/core/gossip/isolation.rs \
+mutation "an isolation of any length counts" src/core/gossip/lifecycle/isolation.rs \
     'passed_ms > self.shortest_ttl_ms / 2' 'passed_ms > 0' \
     --lib isolation::
-mutation "a frozen process reads what waited in its sockets" src/core/gossip/isolation.rs \
+mutation "a frozen process reads what waited in its sockets" src/core/gossip/lifecycle/isolation.rs \
     'self.epoch = Epoch { began_at_uptime_ms: uptime_ms };' '' --test core_tests scenarios::isolation::records_that_waited
 mutation "digests are truncated without the salt" src/core/store/digest.rs \
     'self.xor.wrapping_mul(salt | 1)' 'self.xor.wrapping_mul(salt * 0 | 1)' --test core_tests digest::
@@ -160,7 +160,7 @@ news "a lag is compared key by key" store/recent_updates.rs 'undone == differenc
 absence "an offline node purges its deletions" store/expiry.rs 'ms.saturating_add(half_ttl_ms) <= uptime_ms' 'false && ms.saturating_add(half_ttl_ms) < uptime_ms'
 absence "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&'
 absence "a node does not speak for its own past" store/map.rs 'node: self.node(), revision: self.revision' 'node: self.node(), revision: 0'
-absence "a suspended machine is not isolated" gossip/isolation.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
+absence "a suspended machine is not isolated" gossip/lifecycle/isolation.rs '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))'
 returning "any revision honours a receipt" store/proof.rs '&& receipt.revision <= seen.revision' '&& seen.revision < u64::MAX'
 returning "a receipt covers what came later" store/proof.rs 'self.receipts.note_stored(entry.version);' ''
 returning "an old tombstone voids the proof" store/map.rs 'if needs_confirmation {' 'if needs_confirmation || true {'
@@ -176,11 +176,11 @@ mutation "clocks: a visitor's uptime is forgotten" src/core/store/peer_clocks.rs
     --test core_tests exchange::clocks
 mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
     'self.has_been_alone = true;' '' --lib peer_clocks::
-clocks "a guest has a vote" gossip/member.rs '!self.is_listed && self.is_draining()' 'false'
+clocks "a guest has a vote" gossip/membership/member.rs '!self.is_listed && self.is_draining()' 'false'
 clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'clock_voters(&self.members).next().is_none()' 'self.members.all().is_empty()'
-clocks "a former peer's clock goes unreported" gossip/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
-clocks "versions from the future go unreported" gossip/clock_fault.rs 'return Some(Self::OwnVersions { ahead_ms });' ''
-clocks "an early expiry goes unreported" gossip/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
+clocks "a former peer's clock goes unreported" gossip/membership/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
+clocks "versions from the future go unreported" gossip/membership/clock_fault.rs 'return Some(Self::OwnVersions { ahead_ms });' ''
+clocks "an early expiry goes unreported" gossip/membership/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
 clocks "a step counts every expiry" store/peer_clocks.rs 'step.skipped_ms.contains(&expires_ms)' 'step.skipped_ms.start < expires_ms'
 clocks "a step by a peer's clock goes unreported" store/peer_clocks.rs '.max(cluster_forward_ms.unsigned_abs())' ''
 mutation "clocks: a step is reported before the purge" src/core/store/peer_clocks.rs 'return Vec::new();' '' --lib peer_clocks::

@@ -42,14 +42,14 @@ scenario stranded "a node exits before others have its writes" '^   FAILED: Lost
     'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || true)'
 scenario stranded "a write is acknowledged before others have it" '^   FAILED: Lost:' src/http/handler.rs \
     'if node.is_replicated(replication) {' 'if node.is_replicated(replication) || true {'
-planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle.rs \
+planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle/readiness.rs \
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0'
-planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle.rs \
+planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle/readiness.rs \
     'self.is_searching() && may_have_peers' 'false && may_have_peers'
 # The new pod is ready before it has met anybody. If the old pods do not find it in time, that ends the run before the checker's turn.
-scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early|handed over to nobody' src/core/gossip/lifecycle.rs \
+scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early|handed over to nobody' src/core/gossip/lifecycle/readiness.rs \
     'self.stale_dns_at_ms = Some(uptime_ms);' ''
-scenario dns-cache "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/members.rs \
+scenario dns-cache "pods that have met do not stay in touch" 'reaches node|handed over to nobody' src/core/gossip/membership/members.rs \
     'self.unlisted_peers.contacted(now_ms).collect()' 'Vec::new()'
 planted "the version that came last wins" '^   FAILED: (Stale|Lost)|same map' src/core/store/map.rs \
     'Some(ours) if ours.version >= record.version =>' 'Some(ours) if ours.version == record.version =>'

@@ -4,9 +4,7 @@
 //! A pod whose hand-over has found no taker holds the *last copy* of its keys. If such a pod has
 //! time left, it stays for the pod that replaces it, but takes no more writes.
 
-use super::confirmations::ReplicaAcks;
-use super::group;
-use super::members::Members;
+use super::membership::{Members, ReplicaAcks, group};
 use super::state::GossipState;
 use crate::core::store::Store;
 

@@ -6,13 +6,9 @@
 //! thread has left work to it. The loop reaches the node only through [`GossipHost`], so the
 //! sidecar and the simulator run the same loop.
 
-use super::calls::MIN_TIMEOUT_MS;
-use super::events::Event;
-use super::isolation::{LastComplete, Now};
-use super::lifecycle::Ready;
-use super::member::SyncPoint;
-use super::members::TableChange;
-use super::scheduler::{Action, Scheduler, Waiting, want_unserved};
+use super::lifecycle::{LastComplete, Now, Ready};
+use super::membership::{SyncPoint, TableChange};
+use super::schedule::{Action, Event, MIN_TIMEOUT_MS, Scheduler, Waiting, want_unserved};
 use super::state::GossipState;
 use crate::core::exchange::ExchangeKind;
 use crate::core::push::{Batch, Outbox};

@@ -4,14 +4,11 @@
 //! such event is one method here, and the sidecar, the simulator and `examples/minimal.rs` all call
 //! these methods.
 
-use super::discovery::{Discovery, Resolution};
-use super::group::LoneLookUps;
-use super::isolation::Now;
-use super::lifecycle::{Lifecycle, Ready};
-use super::member::{MAX_PAUSE_MS, Member};
-use super::members::Members;
-use super::peer_exchange::{complete_params, record_peer_exchange};
-use super::rejoin::{NodeSettings, Rejoin};
+use super::lifecycle::{Lifecycle, NodeSettings, Now, Ready, Rejoin};
+use super::membership::{
+    Discovery, LoneLookUps, MAX_PAUSE_MS, Member, Members, Resolution, complete_params,
+    record_peer_exchange,
+};
 use crate::core::exchange::{Exchange, ExchangeParams, Summary};
 use crate::core::store::{KnownToHave, Store, key_hash};
 use std::net::SocketAddr;

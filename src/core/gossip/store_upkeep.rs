@@ -4,9 +4,7 @@
 //! The store knows no members, and the table of members knows no store. The methods here read the
 //! one and tell the other.
 
-use super::group;
-use super::member::Member;
-use super::members::Members;
+use super::membership::{Member, Members, group};
 use super::state::GossipState;
 use crate::core::exchange::Summary;
 use crate::core::store::{MAX_CLOCKS, Store};

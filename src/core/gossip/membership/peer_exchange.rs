@@ -11,7 +11,7 @@ use crate::core::wire::{Extension, MAX_SILENT_ADDRESSES, MapStatus};
 use std::net::SocketAddr;
 
 /// Completes the exchange parameters of a node that is about to call `peer`.
-pub(super) fn complete_params(
+pub(crate) fn complete_params(
     params: ExchangeParams,
     members: &Members,
     peer: SocketAddr,
@@ -75,7 +75,7 @@ pub fn answer_about_peers(
 }
 
 /// Notes what `peer`, which we have called, has said about other pods.
-pub(super) fn record_peer_exchange(
+pub(crate) fn record_peer_exchange(
     exchange: &Exchange,
     members: &mut Members,
     peer: SocketAddr,

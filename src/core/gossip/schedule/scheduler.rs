@@ -12,12 +12,12 @@
 //! The scheduler also builds the broadcast tree for [push](crate::core::push).
 
 use super::calls::{OpenCall, OpenCalls, Purpose, TokenBucket};
-use super::discovery::LOOK_UP_EVERY_MS;
 use super::events::{Event, Outcome};
-use super::member::{Failure, Member, Priority, SyncPoint};
-use super::members::{Members, TableChange};
 use super::rounds::Rounds;
 use crate::core::exchange::{ExchangeKind, PushAgreement};
+use crate::core::gossip::membership::{
+    Failure, LOOK_UP_EVERY_MS, Member, Members, Priority, SyncPoint, TableChange,
+};
 use crate::core::push::{Delivery, Outbox, branches};
 use fastrand::Rng;
 use std::cmp::Reverse;
@@ -101,17 +101,17 @@ impl Scheduler {
     }
 
     /// Whether the scheduler has been told of a change to the map since the last round began.
-    pub(super) fn knows_of_change(&self) -> bool {
+    pub(crate) fn knows_of_change(&self) -> bool {
         self.rounds.has_map_changed()
     }
 
     /// Keeps the rounds at the configured interval for now.
-    pub(super) fn end_rest(&mut self, now_ms: u64) {
+    pub(crate) fn end_rest(&mut self, now_ms: u64) {
         self.rounds.end_rest(now_ms);
     }
 
     /// Whether the rounds are further apart than configured.
-    pub(super) fn is_resting(&self) -> bool {
+    pub(crate) fn is_resting(&self) -> bool {
         self.rounds.is_resting()
     }
 
@@ -442,7 +442,7 @@ impl Scheduler {
 
 /// Wants an exchange with each peer that lacks writes which no link can carry. Returns whether any
 /// of them was not wanted so urgently before.
-pub(super) fn want_unserved(members: &mut Members, outbox: &mut Outbox) -> bool {
+pub(crate) fn want_unserved(members: &mut Members, outbox: &mut Outbox) -> bool {
     let mut is_any_new = false;
     for peer in outbox.take_unserved() {
         is_any_new |= members.update(peer, |member| member.want(Priority::Push)) == Some(true);

@@ -13,13 +13,13 @@ use std::ops::RangeInclusive;
 
 /// Whether a starting node may say that a key is absent: DNS has answered with no other pod, and
 /// nothing suggests that the answer is wrong.
-pub(super) fn may_answer_alone(members: &Members) -> bool {
+pub(crate) fn may_answer_alone(members: &Members) -> bool {
     members.all().is_empty() && is_list_credible(members)
 }
 
 /// Whether the node may become ready at once: a complete answer lists this node and no other.
 /// Outside a pod, DNS need never give that proof.
-pub(super) fn may_start_alone(members: &Members) -> bool {
+pub(crate) fn may_start_alone(members: &Members) -> bool {
     members.discovery.lists_us() && members.all().is_empty() && why_incomplete(members).is_none()
 }
 
@@ -55,7 +55,7 @@ pub fn may_exit_alone(members: &Members) -> bool {
 
 /// Whether no member needs this node's tombstones at the moment, since none is a pod of the group.
 /// An unlisted caller may be a guest until it answers.
-pub(super) fn owes_no_tombstones(members: &Members) -> bool {
+pub(crate) fn owes_no_tombstones(members: &Members) -> bool {
     !members.all().iter().any(|member| {
         let may_be_replica = member.process.is_some() && !member.is_guest();
         member.is_listed || may_be_replica || members.discovery.lists_as_ready(member.address)
@@ -89,7 +89,7 @@ impl LoneLookUps {
     }
 }
 
-pub(super) fn is_list_credible(members: &Members) -> bool {
+pub(crate) fn is_list_credible(members: &Members) -> bool {
     members.discovery.is_answered() && !members.discovery.omits_us()
 }
 
@@ -125,11 +125,11 @@ pub fn refused_at_ms(members: &Members) -> Option<u64> {
 pub struct LargerPod {
     pub address: SocketAddr,
     pub size: Size,
-    pub(super) responded_ms: u64,
+    pub(crate) responded_ms: u64,
 }
 
 /// Of the pods whose values this node has no room for, the one that has answered last.
-pub(super) fn larger_pod(members: &Members) -> Option<LargerPod> {
+pub(crate) fn larger_pod(members: &Members) -> Option<LargerPod> {
     let staying = members.all().iter().filter(|member| !member.is_draining());
     let larger = staying.filter_map(|member| {
         let Process { outgrown_size, responded_ms, .. } = **member.process.as_ref()?;
@@ -152,7 +152,7 @@ fn is_compared_pod(members: &Members, member: &Member) -> bool {
 }
 
 /// The other pods that `READY_DNS_NAME` lists, and that may have keys which we lack.
-pub(super) fn unreached_serving(members: &Members) -> impl Iterator<Item = SocketAddr> + '_ {
+pub(crate) fn unreached_serving(members: &Members) -> impl Iterator<Item = SocketAddr> + '_ {
     let is_compared =
         |address| members.get(address).is_some_and(|pod| is_compared_pod(members, pod));
     let ready = members.discovery.ready_addresses();
@@ -160,7 +160,7 @@ pub(super) fn unreached_serving(members: &Members) -> impl Iterator<Item = Socke
 }
 
 /// Whether a listed pod that has the map responds.
-pub(super) fn is_map_in_reach(members: &Members) -> bool {
+pub(crate) fn is_map_in_reach(members: &Members) -> bool {
     let responding = members.listed().filter(|member| member.is_alive());
     responding
         .filter_map(|member| member.process.as_ref())

@@ -31,32 +31,32 @@ const MAX_CLUSTER_IPS: usize = 2;
 /// All that this node knows about its peers.
 pub struct Members {
     /// Sorted by address.
-    pub(super) members: Vec<Member>,
+    pub(crate) members: Vec<Member>,
 
     // Where the addresses come from.
     pub discovery: Discovery,
     pub(super) unlisted_peers: UnlistedPeers,
-    pub(super) departures: Departures,
+    pub(crate) departures: Departures,
 
     // The group as a whole.
-    pub(super) tombstone_ttls: TombstoneTtls,
+    pub(crate) tombstone_ttls: TombstoneTtls,
     /// Whether a pod that was listed beside this one has left DNS before we had its keys.
-    pub(super) has_missed_pod: bool,
+    pub(crate) has_missed_pod: bool,
     /// Whether another node has been listed or met since the start.
     pub(super) has_known_others: bool,
     /// When a member with the map first answered a call of ours.
-    pub(super) admitted_ms: Option<u64>,
+    pub(crate) admitted_ms: Option<u64>,
     /// The number that our next call gets: see [`SyncPoint`](super::SyncPoint).
-    pub(super) next_call: u64,
+    pub(crate) next_call: u64,
     /// How many exchanges that we opened have succeeded. This gives each response a number.
     responses: u64,
     /// The number of the last response that was the first of its process.
     newcomer_response: u64,
     /// When a peer last called us.
-    pub(super) called_ms: Option<u64>,
+    pub(crate) called_ms: Option<u64>,
     /// Our store's revision as of the latest exchange.
     revision: u64,
-    pub(super) join: Join,
+    pub(crate) join: Join,
     /// Whether this node is draining.
     is_draining: bool,
 
@@ -66,7 +66,7 @@ pub struct Members {
 
 /// A change of the table. Each includes the ones before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum TableChange {
+pub(crate) enum TableChange {
     /// The broadcast tree is out of date.
     Tree,
     /// Members were added or removed.
@@ -129,7 +129,7 @@ impl Members {
     }
 
     /// Changes the member at this address, if there is one.
-    pub(super) fn update<T>(
+    pub(crate) fn update<T>(
         &mut self,
         address: SocketAddr,
         change: impl FnOnce(&mut Member) -> T,
@@ -146,18 +146,18 @@ impl Members {
     }
 
     /// The addresses in their order, as a ring that begins after our own.
-    pub(super) fn ring(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+    pub(crate) fn ring(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         let own_place = self.discovery.own_place();
         let start = self.members.partition_point(|member| Some(member.address) < own_place);
         let (before, after) = self.members.split_at(start);
         after.iter().chain(before).map(|member| member.address)
     }
 
-    pub(super) fn take_change(&mut self) -> Option<TableChange> {
+    pub(crate) fn take_change(&mut self) -> Option<TableChange> {
         self.change.take()
     }
 
-    pub(super) fn note_change(&mut self, change: TableChange) {
+    pub(crate) fn note_change(&mut self, change: TableChange) {
         self.change = self.change.max(Some(change));
     }
 }
@@ -516,7 +516,7 @@ impl Members {
         }
     }
 
-    pub(super) fn end_back_offs(&mut self, now_ms: u64) {
+    pub(crate) fn end_back_offs(&mut self, now_ms: u64) {
         for member in &mut self.members {
             member.back_off.retry_at(now_ms);
         }
@@ -624,7 +624,7 @@ impl Members {
     }
 
     /// See [`Join::advance`].
-    pub(super) fn advance_join(&mut self) {
+    pub(crate) fn advance_join(&mut self) {
         self.join.advance(&self.members, self.next_call);
     }
 
@@ -652,7 +652,7 @@ impl Members {
     }
 
     /// Whether it takes more connections to tell if this member's address is load-balanced.
-    pub(super) fn needs_probe(&self, member: &Member) -> bool {
+    pub(crate) fn needs_probe(&self, member: &Member) -> bool {
         let is_decided = member.balancing.is_one_process() || member.is_load_balanced();
         !is_decided && (self.may_be_cluster_ip(member) || member.balancing.keeps_changing())
     }
@@ -676,7 +676,7 @@ impl Members {
 
     /// The addresses whose process also responds at a lower address, as pods with both IPv4 and
     /// IPv6 do.
-    pub(super) fn second_addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn second_addresses(&self) -> Vec<SocketAddr> {
         let mut seen_nodes = Vec::new();
         let mut second_addresses = Vec::new();
         for member in self.members.iter().filter(|member| member.is_alive()) {
@@ -699,7 +699,7 @@ impl Members {
 
     /// Whether the member has drained. If the report of its drain has expired, and the second
     /// Service still lists the suspect member, then a new pod has taken over the address.
-    pub(super) fn has_left(&self, member: &Member, now_ms: u64) -> bool {
+    pub(crate) fn has_left(&self, member: &Member, now_ms: u64) -> bool {
         if !member.is_draining() {
             return false;
         }
@@ -720,18 +720,18 @@ impl Members {
 
     /// Whether the member has responded since the latest new process first responded. That new
     /// process may have replaced a member that was killed, so earlier responses may be out of date.
-    pub(super) fn is_still_there(&self, member: &Member) -> bool {
+    pub(crate) fn is_still_there(&self, member: &Member) -> bool {
         member.has_responded_since(self.newcomer_response)
     }
 
     /// The addresses that keep this node from resting: those that are untried, failing or draining,
     /// or whose map may differ.
-    pub(super) fn unsettled(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+    pub(crate) fn unsettled(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.members.iter().filter(|member| !self.is_settled(member)).map(|member| member.address)
     }
 
     /// The members that hold entries for which this node has no room.
-    pub(super) fn with_excess(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+    pub(crate) fn with_excess(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         let has_excess = |member: &&Member| member.process_with_excess().is_some();
         self.members.iter().filter(has_excess).map(|member| member.address)
     }

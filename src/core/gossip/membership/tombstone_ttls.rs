@@ -17,7 +17,7 @@ const COUNTS_FOR_MS: u64 = 3_600_000;
 const MAX_PODS: usize = 1024;
 
 /// The TTLs that responders have stated.
-pub(super) struct TombstoneTtls {
+pub(crate) struct TombstoneTtls {
     /// The latest answer comes last. A pod's TTL is left out if it can make no difference.
     stated: Vec<Stated>,
     /// Whether this node is a guest, whose own TTL does not count.

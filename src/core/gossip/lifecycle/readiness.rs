@@ -1,4 +1,4 @@
-//! The state machine of a process, from its start to its [drain](super::drain).
+//! The state machine of a process, from its start to its [drain](crate::core::gossip::Drain).
 //!
 //! A roll-out terminates an old pod as soon as the new pod is ready. So a node should become ready
 //! only once it *has the map*: everything that its peers have.
@@ -29,7 +29,7 @@
 //!
 //! The states are those of `Phase`, except that Awaiting is short for `AwaitingFreshDns`, and
 //! Degraded is `Phase::Ready` without the map. A node counts as ready from Awaiting on, though its
-//! probe may wait a moment for the first save, and for the [join](super::join). If the
+//! probe may wait a moment for the first save, and for the join (`membership/join.rs`). If the
 //! [evidence](super::degraded) is there already, one poll leads through Degraded to Ready. A guest
 //! becomes Ready only by fetching the map, and never concludes from DNS that there is none. With a
 //! fixed `READY_TIMEOUT`, nothing extends the wait, and the node never enters Awaiting.
@@ -44,9 +44,7 @@
 //! A node that has restored the map waits beyond the DNS lag only if the lists are evidently live.
 
 use super::degraded::{Cause, Degraded, End};
-use super::group::{self, LargerPod};
-use super::member::Member;
-use super::members::Members;
+use crate::core::gossip::membership::{LargerPod, Member, Members, group};
 use crate::core::wire::MapStatus;
 use std::ops::Range;
 
@@ -291,7 +289,7 @@ impl Lifecycle {
         self.first_save = FirstSave::NotNeeded;
     }
 
-    pub(super) fn begin_drain(&mut self) {
+    pub(crate) fn begin_drain(&mut self) {
         self.is_draining = true;
     }
 }

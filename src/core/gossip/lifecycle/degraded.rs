@@ -12,9 +12,7 @@
 //! they all adopt the state of the node that was degraded first, since the later nodes may never
 //! have seen the pods that it failed to reach.
 
-use super::group;
-use super::member::{Member, Process, Release};
-use super::members::Members;
+use crate::core::gossip::membership::{Member, Members, Process, Release, group};
 use crate::core::wire::MapStatus;
 
 /// After this time a node stops saying that keys may be missing: the pods that had them will not
@@ -26,7 +24,7 @@ pub const MAX_DEGRADED_MS: u64 = 3_600_000;
 const SAME_ORIGIN_MS: u64 = 1_000;
 
 #[derive(Clone, Copy)]
-pub(super) struct Degraded {
+pub(crate) struct Degraded {
     grounds: Grounds,
     /// The uptime at which the degraded state expires.
     ends_ms: u64,

@@ -32,7 +32,7 @@ pub const SETTLED_MS: u64 = 10_000;
 const MIN_PAUSE_MS: u64 = 1_000;
 
 /// The longest pause: by then the address may belong to a new pod.
-pub(super) const MAX_PAUSE_MS: u64 = 5_000;
+pub(crate) const MAX_PAUSE_MS: u64 = 5_000;
 
 /// Once the pause has grown to this, with the third failure, pushes no longer wait for the peer.
 const GIVE_UP_AT_PAUSE_MS: u64 = 4 * MIN_PAUSE_MS;
@@ -73,33 +73,33 @@ pub struct Member {
 
     // Its join, and ours.
     /// When a new pod first called us from the address.
-    pub(super) joined_ms: Option<u64>,
+    pub(crate) joined_ms: Option<u64>,
     /// Whether the pod has been seen with the map, or degraded, and so may be serving by now.
-    pub(super) has_caught_up: bool,
+    pub(crate) has_caught_up: bool,
     /// How many exchanges of our own [join](super::join) the peer has had.
     pub(super) join_exchanges: u8,
     /// Whether a peer has named the address for our join, and no pod has answered there since.
-    pub(super) is_named: bool,
+    pub(crate) is_named: bool,
 
     // When to call.
     /// The priority of an exchange that is wanted with this particular member, and has not begun
     /// yet.
-    pub(super) wanted: Option<Priority>,
+    pub(crate) wanted: Option<Priority>,
     /// What our last call asked about. The default if the pod that is there now was never called.
-    pub(super) asked: SyncPoint,
-    pub(super) back_off: BackOff,
+    pub(crate) asked: SyncPoint,
+    pub(crate) back_off: BackOff,
     /// How many incomplete exchanges in a row have moved no record.
-    pub(super) futile_calls: u8,
+    pub(crate) futile_calls: u8,
 
     // Its part in the broadcast tree.
     /// Whether the peer agreed, in our last successful call, to take pushes on that connection.
-    pub(super) push: PushAgreement,
+    pub(crate) push: PushAgreement,
     /// Whether the next call to end is the second on its connection, which makes that a link.
-    pub(super) is_opening_link: bool,
+    pub(crate) is_opening_link: bool,
     /// Whether the peer cannot pass pushes on, since it is of an older release or is full.
-    pub(super) is_leaf: bool,
+    pub(crate) is_leaf: bool,
     /// Whether an exchange or an `ack` has taken too long. The next successful exchange clears it.
-    pub(super) is_slow: bool,
+    pub(crate) is_slow: bool,
 }
 
 /// How our last call went.
@@ -132,7 +132,7 @@ pub struct Failure {
 
 /// How soon an exchange is wanted, the least urgent first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Priority {
+pub(crate) enum Priority {
     /// Nobody waits for it, so such calls are rate-limited.
     Spare,
     /// As soon as there is room beside the calls that deliver fresh writes.
@@ -163,7 +163,7 @@ impl SyncPoint {
 
 // How our calls have gone.
 impl Member {
-    pub(super) fn new(address: SocketAddr, is_listed: bool, now_ms: u64) -> Self {
+    pub(crate) fn new(address: SocketAddr, is_listed: bool, now_ms: u64) -> Self {
         Self {
             address,
             is_listed,
@@ -246,7 +246,7 @@ impl Member {
     }
 
     /// Records how long a successful call took.
-    pub(super) fn record_duration(&mut self, duration_ms: u64) {
+    pub(crate) fn record_duration(&mut self, duration_ms: u64) {
         self.is_slow = false;
         if let Some(process) = &mut self.process {
             process.last_call_ms = Some(duration_ms);
@@ -254,16 +254,16 @@ impl Member {
     }
 
     /// How long our last successful call took, if there was one.
-    pub(super) fn last_call_ms(&self) -> Option<u64> {
+    pub(crate) fn last_call_ms(&self) -> Option<u64> {
         self.process.as_ref()?.last_call_ms
     }
 
-    pub(super) fn is_untried(&self) -> bool {
+    pub(crate) fn is_untried(&self) -> bool {
         matches!(self.health, Health::Untried)
     }
 
     /// Whether our last call succeeded.
-    pub(super) fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         self.has_responded_since(0)
     }
 
@@ -286,7 +286,7 @@ impl Member {
     }
 
     /// Whether our last call failed, and nothing has been heard of the peer since.
-    pub(super) fn is_suspect(&self) -> bool {
+    pub(crate) fn is_suspect(&self) -> bool {
         self.is_failing() && self.back_off.has_begun()
     }
 
@@ -299,12 +299,12 @@ impl Member {
         self.failures() >= DEAD_AFTER_FAILURES
     }
 
-    pub(super) fn keeps_failing(&self) -> bool {
+    pub(crate) fn keeps_failing(&self) -> bool {
         self.failing().is_some_and(|streak| streak.latest_ms >= streak.since_ms + SETTLED_MS)
     }
 
     /// Asks for an exchange that begins from now on. Returns whether this has raised the priority.
-    pub(super) fn want(&mut self, priority: Priority) -> bool {
+    pub(crate) fn want(&mut self, priority: Priority) -> bool {
         let is_more_urgent = Some(priority) > self.wanted;
         self.wanted = self.wanted.max(Some(priority));
         is_more_urgent
@@ -322,7 +322,7 @@ impl Member {
         self.process.is_some() && self.balancing.is_balanced()
     }
 
-    pub(super) fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         match &self.process {
             Some(process) => process.is_draining || (self.is_said_to_drain && self.is_failing()),
             None => self.is_said_to_drain,
@@ -331,12 +331,12 @@ impl Member {
 
     /// Whether the member is a guest: it says `draining`, and DNS does not list it. A pod that DNS
     /// has dropped during its drain looks the same, and is as good as gone.
-    pub(super) fn is_guest(&self) -> bool {
+    pub(crate) fn is_guest(&self) -> bool {
         !self.is_listed && self.is_draining()
     }
 
     /// Whether the member fails to respond, or is about to exit.
-    pub(super) fn is_unavailable(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         self.is_failing() || self.is_draining()
     }
 
@@ -346,18 +346,18 @@ impl Member {
     }
 
     /// The member's process, if our last successful call brought us all that the process had.
-    pub(super) fn fetched_process(&self) -> Option<&Process> {
+    pub(crate) fn fetched_process(&self) -> Option<&Process> {
         self.process.as_deref().filter(|process| process.has_given_all)
     }
 
     /// Whether the member responds, and has nothing that we lack.
-    pub(super) fn is_compared(&self) -> bool {
+    pub(crate) fn is_compared(&self) -> bool {
         self.is_alive() && self.fetched_process().is_some()
     }
 
     /// Whether the member may have keys that this node would never get if the member left now. A
     /// pod that has drained without ever answering us has handed its keys to other pods.
-    pub(super) fn is_missed(&self) -> bool {
+    pub(crate) fn is_missed(&self) -> bool {
         let may_have_keys = match &self.process {
             Some(process) => !process.has_given_all,
             None => !self.is_said_to_drain,
@@ -367,7 +367,7 @@ impl Member {
 
     /// Whether our last call has found nobody at the address. A peer that closes the connection is
     /// there, and may be refusing this node without a `refuse` line.
-    pub(super) fn seems_absent(&self) -> bool {
+    pub(crate) fn seems_absent(&self) -> bool {
         self.is_failing() && !self.has_hung_up
     }
 
@@ -377,17 +377,17 @@ impl Member {
     }
 
     /// The member's process, if it stays and holds entries for which this node has no room.
-    pub(super) fn process_with_excess(&self) -> Option<&Process> {
+    pub(crate) fn process_with_excess(&self) -> Option<&Process> {
         self.staying_process().filter(|process| process.is_in_stalemate && !process.has_given_all)
     }
 
     /// Whether the member stays, and has said in our last call that it is full.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.staying_process().is_some_and(|process| process.is_full)
     }
 
     /// Whether the peer can be relied on to pass pushes on. A peer that was never called can.
-    pub(super) fn may_forward(&self) -> bool {
+    pub(crate) fn may_forward(&self) -> bool {
         !self.is_leaf && !self.is_slow && !self.is_failing() && !self.is_said_to_drain
     }
 }
@@ -399,7 +399,7 @@ impl Member {
 /// of our own store: one number says how much of it a process holds.
 #[derive(Clone, Default)]
 pub struct Process {
-    pub(super) node: u32,
+    pub(crate) node: u32,
     /// How long our last successful call took.
     last_call_ms: Option<u64>,
     /// When the last exchange ended.
@@ -412,12 +412,12 @@ pub struct Process {
     pub incomplete_since_ms: Option<u64>,
     /// How far its clock is ahead of ours, once a prompt response has shown that.
     pub clock_offset_ms: Option<i64>,
-    pub(super) release: Release,
+    pub(crate) release: Release,
     /// Whether it has started after our process. It tells its uptime only once on a connection.
-    pub(super) is_younger: Option<bool>,
+    pub(crate) is_younger: Option<bool>,
     /// When the process last responded, and its map status then.
-    pub(super) responded_ms: u64,
-    pub(super) map_status: MapStatus,
+    pub(crate) responded_ms: u64,
+    pub(crate) map_status: MapStatus,
     /// Whether it said then that it is full.
     is_full: bool,
     /// See [`Summary::reported_ttl_source`].
@@ -431,11 +431,11 @@ pub struct Process {
     /// The number of the latest call that did so; 0 if none has.
     pub(super) fetched_call: u64,
     /// Whether we have told the process that we are draining.
-    pub(super) knows_of_our_drain: bool,
+    pub(crate) knows_of_our_drain: bool,
     /// A drain is never cancelled, so this is never reset.
-    pub(super) is_draining: bool,
+    pub(crate) is_draining: bool,
     /// The process has confirmed that it holds everything up to this revision.
-    pub(super) confirmed_revision: u64,
+    pub(crate) confirmed_revision: u64,
     /// The process is full, and has taken what fits of everything up to this revision.
     pub(super) filled_revision: u64,
     /// Like `confirmed_revision`, but from any complete exchange, even from one that the process
@@ -448,7 +448,7 @@ pub struct Process {
 
 /// Whether the process's release reports if it has the map, and which pods have left.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Release {
+pub(crate) enum Release {
     /// The second exchange on a connection tells, at the latest.
     #[default]
     Unknown,
@@ -459,12 +459,12 @@ pub(super) enum Release {
 }
 
 impl Process {
-    pub(super) fn new(node: u32) -> Self {
+    pub(crate) fn new(node: u32) -> Self {
         Self { node, ..Self::default() }
     }
 
     /// Records what any exchange shows, whoever opened it.
-    pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
+    pub(crate) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
         let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
         self.exchanged_at_ms = now_ms;
         self.agreed = summary.is_complete() && has_moved_nothing;
@@ -514,7 +514,7 @@ impl Process {
         }
     }
 
-    pub(super) fn known(&self) -> KnownToHave {
+    pub(crate) fn known(&self) -> KnownToHave {
         KnownToHave { node: Some(self.node), revision: self.known_revision, pushed_revision: 0 }
     }
 
@@ -531,7 +531,7 @@ impl Process {
 /// Exponential back-off: for how long an address is not called after a call that did not succeed.
 /// The default is no pause.
 #[derive(Default)]
-pub(super) struct BackOff {
+pub(crate) struct BackOff {
     until_ms: u64,
     /// The pause after the latest failure; 0 if there was none.
     pause_ms: u64,

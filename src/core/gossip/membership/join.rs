@@ -18,7 +18,7 @@ const EXCHANGES_WITH_EACH: u8 = 2;
 
 /// How far this node has come with its own join.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Join {
+pub(crate) enum Join {
     /// The node is still looking for the map.
     NotBegun,
     /// The calls from this number on count.

@@ -125,7 +125,7 @@ impl Discovery {
 
     /// Records a look-up of the name with this index, and schedules the next one. Returns whether
     /// the answer has changed.
-    pub(super) fn record(
+    pub(crate) fn record(
         &mut self,
         index: usize,
         resolution: Resolution,
@@ -200,18 +200,18 @@ impl Discovery {
         self.interval_ms.min(FRESH_FOR_MS)
     }
 
-    pub(super) fn follow_rounds(&mut self, round_ms: u64) {
+    pub(crate) fn follow_rounds(&mut self, round_ms: u64) {
         self.round_ms = round_ms;
     }
 
     /// Looks up the pods as soon as the rate limit allows, and keeps doing so for a while.
-    pub(super) fn hurry(&mut self, now_ms: u64) {
+    pub(crate) fn hurry(&mut self, now_ms: u64) {
         self.hurry_until_ms = now_ms + LOOK_UP_EVERY_MS;
         self.hurry_once(now_ms);
     }
 
     /// Looks up the pods once, as soon as the rate limit allows.
-    pub(super) fn hurry_once(&mut self, now_ms: u64) {
+    pub(crate) fn hurry_once(&mut self, now_ms: u64) {
         self.hurry_until_ms = self.hurry_until_ms.max(now_ms);
 
         let pause_ms = self.hurried_pause_ms();
@@ -230,7 +230,7 @@ impl Discovery {
     }
 
     /// Whether a look-up was brought forward since the last call, so that resolvers must be woken.
-    pub(super) fn take_rescheduled(&mut self) -> bool {
+    pub(crate) fn take_rescheduled(&mut self) -> bool {
         std::mem::take(&mut self.is_rescheduled)
     }
 }
@@ -238,7 +238,7 @@ impl Discovery {
 // What the answers say, and how far they can be believed.
 impl Discovery {
     /// The addresses of all pods, sorted.
-    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn addresses(&self) -> Vec<SocketAddr> {
         let mut addresses: Vec<SocketAddr> =
             self.names.iter().flat_map(|name| &name.addresses).copied().collect();
         addresses.sort_unstable();
@@ -251,12 +251,12 @@ impl Discovery {
     }
 
     /// Whether a name of the pods has no answer yet, or had none at its last look-up.
-    pub(super) fn is_silent(&self) -> bool {
+    pub(crate) fn is_silent(&self) -> bool {
         self.names.iter().any(ServiceName::is_silent)
     }
 
     /// Whether no newer answer is worth waiting for.
-    pub(super) fn is_fresh(&self, now_ms: u64) -> bool {
+    pub(crate) fn is_fresh(&self, now_ms: u64) -> bool {
         self.names.iter().all(|name| {
             let is_recent = now_ms <= name.looked_up_ms + FRESH_FOR_MS;
             let is_overdue = now_ms >= name.due_ms + OVERDUE_MS;
@@ -282,11 +282,11 @@ impl Discovery {
         self.name(index).failing_since_ms
     }
 
-    pub(super) fn is_pod(&self) -> bool {
+    pub(crate) fn is_pod(&self) -> bool {
         self.environment == Environment::Pod
     }
 
-    pub(super) fn has_only_literals(&self) -> bool {
+    pub(crate) fn has_only_literals(&self) -> bool {
         self.names.iter().all(|name| name.kind == NameKind::Literal)
     }
 
@@ -305,7 +305,7 @@ impl Discovery {
         dns_lag_ms(self.declared_cache_ms)
     }
 
-    pub(super) fn is_cache_time_declared(&self) -> bool {
+    pub(crate) fn is_cache_time_declared(&self) -> bool {
         self.declared_cache_ms.is_some()
     }
 }
@@ -333,7 +333,7 @@ impl Discovery {
     }
 
     /// The address by which others place us in their trees and rings: the lowest that DNS lists.
-    pub(super) fn own_place(&self) -> Option<SocketAddr> {
+    pub(crate) fn own_place(&self) -> Option<SocketAddr> {
         let listed = self.own.iter().filter(|own| own.is_listed);
         let lowest = listed.min_by_key(|own| own.address);
         lowest.or(self.own.first()).map(|own| own.address)
@@ -364,12 +364,12 @@ impl Discovery {
 
 // The ready names.
 impl Discovery {
-    pub(super) fn has_ready_names(&self) -> bool {
+    pub(crate) fn has_ready_names(&self) -> bool {
         !self.ready_names.is_empty()
     }
 
     /// The addresses in the latest answers, our own included.
-    pub(super) fn ready_addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+    pub(crate) fn ready_addresses(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.ready_names.iter().flat_map(|name| &name.addresses).copied()
     }
 
@@ -377,16 +377,16 @@ impl Discovery {
         self.ready_names.iter().any(|name| name.addresses.binary_search(&address).is_ok())
     }
 
-    pub(super) fn lists_us_as_ready(&self) -> bool {
+    pub(crate) fn lists_us_as_ready(&self) -> bool {
         self.own.iter().any(|own| self.lists_as_ready(own.address))
     }
 
-    pub(super) fn is_ready_name_silent(&self) -> bool {
+    pub(crate) fn is_ready_name_silent(&self) -> bool {
         self.ready_names.iter().any(ServiceName::is_silent)
     }
 
     /// Whether a ready name's first look-up has yet to end.
-    pub(super) fn awaits_ready_name(&self) -> bool {
+    pub(crate) fn awaits_ready_name(&self) -> bool {
         self.ready_names
             .iter()
             .any(|name| name.coverage.is_none() && name.failing_since_ms.is_none())
@@ -394,7 +394,7 @@ impl Discovery {
 
     /// For how long look-ups have shown that no ready name lists any pod, if that is so. Time
     /// before `since_ms` does not count.
-    pub(super) fn lists_none_ready_for_ms(&self, since_ms: u64) -> Option<u64> {
+    pub(crate) fn lists_none_ready_for_ms(&self, since_ms: u64) -> Option<u64> {
         empty_for_ms(&self.ready_names, since_ms)
     }
 

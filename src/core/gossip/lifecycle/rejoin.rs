@@ -11,11 +11,10 @@
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
 //! fresh file may come from a node that was cut off for days.
 
-use super::group::{self, LoneLookUps};
 use super::isolation::{LastComplete, Now};
-use super::lifecycle::{Lifecycle, ReadyTimeout};
-use super::members::Members;
+use super::readiness::{Lifecycle, ReadyTimeout};
 use crate::core::exchange::{Completeness, ExchangeParams, ResponderTrust, Summary};
+use crate::core::gossip::membership::{LoneLookUps, Members, group};
 use crate::core::store::{NodeRevision, SaveInterval, Store, Version};
 use crate::core::wire::WIRE_VERSIONS;
 use std::net::SocketAddr;
@@ -40,7 +39,7 @@ const MAX_BYSTANDERS: usize = 64;
 #[derive(Clone)]
 pub struct Rejoin {
     settings: NodeSettings,
-    pub(super) last_complete: LastComplete,
+    pub(crate) last_complete: LastComplete,
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
     former_ids: Vec<NodeRevision>,
@@ -286,7 +285,7 @@ impl Rejoin {
 
     /// Notes that there is no other pod. A node that has run all along then has nobody to ask for
     /// a deletion report, and must not keep the pod that replaces it waiting.
-    pub(super) fn note_alone(&mut self) {
+    pub(crate) fn note_alone(&mut self) {
         if !self.is_rejoining_from_file() {
             self.state = State::New;
         }
@@ -294,7 +293,7 @@ impl Rejoin {
 
     /// Whether peers wait for entries that the node withholds. It then calls even failing peers:
     /// all have failed during the absence, and their back-off may outlast the wait.
-    pub(super) fn keeps_peers_waiting(&self, uptime_ms: u64) -> bool {
+    pub(crate) fn keeps_peers_waiting(&self, uptime_ms: u64) -> bool {
         let State::Rejoining(attempt) = &self.state else { return false };
         let latest_bystander_ms =
             attempt.bystanders.last().map(|bystander| bystander.waits_since_ms);
@@ -324,7 +323,7 @@ impl Rejoin {
         former_ids
     }
 
-    pub(super) fn is_rejoining(&self) -> bool {
+    pub(crate) fn is_rejoining(&self) -> bool {
         matches!(self.state, State::Rejoining(_))
     }
 

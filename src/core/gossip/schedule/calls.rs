@@ -5,7 +5,7 @@
 //! exchanges with the other peers. A call to a peer that has failed or drained takes no such slot
 //! in the first place, and only a few of those calls are open at a time.
 
-use super::member::{Member, Priority};
+use crate::core::gossip::membership::{Member, Priority};
 use std::net::SocketAddr;
 
 /// The most open exchanges, not counting slow ones.

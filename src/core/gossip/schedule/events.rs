@@ -1,13 +1,13 @@
 //! The events that other threads send to the scheduler, such as the outcome of an exchange.
 
-use super::member::Failure;
 use crate::core::exchange::Summary;
+use crate::core::gossip::membership::Failure;
 use std::net::SocketAddr;
 
 #[derive(Debug)]
 pub enum Event {
     /// The map has changed, by a write or by a pushed record. Further changes need no event until
-    /// [`Effects::needs_change_event`](super::Effects::needs_change_event) says so.
+    /// [`Effects::needs_change_event`](crate::core::gossip::Effects::needs_change_event) says so.
     MapChanged,
     /// Only wakes the scheduler, since one of its inputs has changed: the members, who waits for
     /// them, or the outbox.

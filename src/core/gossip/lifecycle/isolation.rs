@@ -52,7 +52,7 @@ impl std::error::Error for Frozen {}
 /// When our latest complete call to a replica began. Its start counts and not its end,
 /// because a frozen process may read the last message much later.
 #[derive(Clone, Copy)]
-pub(super) struct LastComplete {
+pub(crate) struct LastComplete {
     /// By our uptime, which never jumps. `None` if there was no such exchange yet.
     uptime_ms: Option<u64>,
     /// By the wall clock, which also runs while the machine is suspended.

@@ -14,9 +14,7 @@
 //! repair.
 
 use super::calls::{OpenCalls, Purpose};
-use super::group;
-use super::member::Member;
-use super::members::Members;
+use crate::core::gossip::membership::{Member, Members, group};
 use crate::core::push::MAX_DIRECT_PEERS;
 use fastrand::Rng;
 use std::net::SocketAddr;

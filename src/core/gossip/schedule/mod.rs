@@ -1,0 +1,16 @@
+//! Whom do we call next?
+//!
+//! The [`Scheduler`] decides that from the table of members and from the [`Event`]s of other
+//! threads.
+
+mod events;
+mod calls;
+mod rounds;
+mod scheduler;
+
+pub use calls::{MAX_OPENED, TokenBucket};
+pub use events::{Event, Outcome};
+pub use scheduler::{Action, Scheduler, Waiting};
+
+pub(super) use calls::MIN_TIMEOUT_MS;
+pub(super) use scheduler::want_unserved;
