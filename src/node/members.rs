@@ -78,12 +78,12 @@ struct Field {
 type Fields = [Field; 5];
 
 fn fields(member: &Member, uptime_ms: u64) -> Fields {
-    let process = member.process.as_deref();
+    let process = member.process();
     let text = |name, value| Field { name, value, is_number: false };
     let number = |name, value| Field { name, value, is_number: true };
 
     let elapsed_ms = process.map(|process| uptime_ms.saturating_sub(process.exchanged_at_ms));
-    let state = process.map(|process| if process.agreed { "agree" } else { "differ" });
+    let state = process.map(|process| if process.agrees() { "agree" } else { "differ" });
     let offset_ms = process.and_then(|process| process.clock_offset_ms);
 
     [
@@ -91,7 +91,7 @@ fn fields(member: &Member, uptime_ms: u64) -> Fields {
         number("lastExchangeMs", elapsed_ms.map(|ms| ms.to_string())),
         text("state", state.map(str::to_owned)),
         number("clockOffsetMs", offset_ms.map(|ms| ms.to_string())),
-        number("failures", Some(member.failures().to_string())),
+        number("failures", Some(member.health.failures().to_string())),
     ]
 }
 
@@ -100,7 +100,7 @@ fn text_line(member: &Member, fields: &Fields) -> String {
     for field in fields {
         line.extend([" ", field.name, "=", field.value.as_deref().unwrap_or("unknown")]);
     }
-    if !member.is_listed {
+    if !member.is_listed() {
         line += " listed=false";
     }
 
@@ -117,7 +117,7 @@ fn json_object(member: &Member, fields: Fields) -> String {
         };
         properties.push((field.name, value));
     }
-    if !member.is_listed {
+    if !member.is_listed() {
         properties.push(("listed", "false".to_owned()));
     }
 

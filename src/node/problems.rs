@@ -18,7 +18,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// A change that has been due for this long, and is not on disk, is a problem.
 const MAX_OVERDUE_S: u64 = 30;
 
-/// The second Service is also empty while no application is ready, so it gets this long.
+/// The ready Service is also empty while no application is ready, so it gets this long.
 const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 
 /// The current problems of the node.
@@ -55,7 +55,8 @@ pub fn problems(node: &Node) -> ProblemList {
         }
     }
 
-    if members.all().iter().any(|member| member.failing().is_some() && !is_refusing(member)) {
+    if members.all().iter().any(|member| member.health.failing().is_some() && !is_refusing(member))
+    {
         advise_on_policy(&mut list.current);
     }
     list
@@ -307,7 +308,7 @@ impl Inspection<'_> {
     /// grace period of some of them is over, only those are named.
     fn failing_peers(&self, lead_in: &str, is_selected: fn(&Member) -> bool) -> Option<Symptom> {
         let selected = self.members.listed().filter(|peer| is_selected(peer));
-        let failing = selected.filter_map(|peer| Some((peer, peer.failing()?.since_ms)));
+        let failing = selected.filter_map(|peer| Some((peer, peer.health.failing()?.since_ms)));
         let earliest_ms = failing.clone().map(|(_, since_ms)| since_ms).min()?;
 
         let is_pending = self.grace_left_ms(earliest_ms) > 0;
@@ -390,8 +391,9 @@ fn join_names(names: &[String]) -> String {
 }
 
 fn is_refusing(member: &Member) -> bool {
-    let is_incompatible = member.refused_at_ms.is_some();
-    let has_refused_last_exchange = member.failing().is_some_and(|streak| streak.latest.is_refusal);
+    let is_incompatible = member.health.refused_at_ms().is_some();
+    let has_refused_last_exchange =
+        member.health.failing().is_some_and(|streak| streak.latest.is_refusal);
     is_incompatible || has_refused_last_exchange
 }
 
@@ -400,7 +402,7 @@ fn describe<'a>(peers: impl Iterator<Item = &'a Member>) -> String {
     let peers: Vec<_> = peers.collect();
     let addresses = join_abridged(&mut peers.iter().map(|peer| peer.address.to_string()));
 
-    match peers.iter().find_map(|peer| peer.failing()) {
+    match peers.iter().find_map(|peer| peer.health.failing()) {
         Some(streak) => format!("{addresses} ({})", streak.latest.reason),
         None => addresses,
     }

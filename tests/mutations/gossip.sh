@@ -15,14 +15,14 @@ serving "any pod ends the degraded state" lifecycle/degraded.rs 'peer.map_status
 serving "a new pod skips one that it never met" membership/confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
 serving "older releases must give evidence" membership/members.rs 'self.departures.note_mixed(0, now_ms);' ''
 serving "nobody hears that the group was mixed" membership/peer_exchange.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
-serving "nobody hears who has left" membership/members.rs 'self.update(address, |member| member.is_said_to_drain = true);' ''
+serving "nobody hears who has left" membership/members.rs 'self.update(address, Member::record_reported_drain);' ''
 serving "the last pod needs an ack" membership/confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
 serving "a pod that is cut off takes itself for the last" membership/group.rs '.chain(given_up)' '.chain(given_up.take(0))'
 serving "a guest takes itself for the last pod" membership/group.rs 'members.discovery.is_pod()' 'true'
 serving "a guest is not introduced" membership/members.rs 'None => member.is_alive(),' 'None => !member.is_unavailable(),'
 serving "a drain excuses an address for ever" membership/members.rs '!may_be_successor || self' 'true || !may_be_successor || self'
-serving "one that only the second Service names is no peer" membership/members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
-serving "the second Service is looked up on demand only" membership/discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
+serving "one that only the ready Service names is no peer" membership/members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
+serving "the ready Service is looked up on demand only" membership/discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
 
 last_copy "a timeout gives the map" gossip/lifecycle/degraded.rs 'self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);' 'self.ends_ms = 0;'
 last_copy "the degraded state is not inherited" gossip/lifecycle/readiness.rs 'self.inherit_degraded(members, uptime_ms);' ''
@@ -39,7 +39,7 @@ last_copy "a guest that is cut off gives the map" gossip/lifecycle/readiness.rs 
 
 degraded "a degraded pod ends the wait for a serving one" gossip/lifecycle/readiness.rs '&& has_left(address)' '&& (has_left(address) || true)'
 degraded "an outdated list is watched" gossip/lifecycle/degraded.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
-degraded "an outdated list excuses a pod" gossip/membership/members.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
+degraded "an outdated list excuses a pod" gossip/membership/member/mod.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
 degraded "a pod that waits passes none on" gossip/lifecycle/readiness.rs 'Degraded::while_waiting(members, uptime_ms).or(' 'None.or('
 degraded "a degraded group waits for dead pods" gossip/lifecycle/readiness.rs 'if has_degraded_peer &&' 'if false && has_degraded_peer &&'
 degraded "a degraded group waits for pods that have left" gossip/lifecycle/readiness.rs '&& has_left(address)' '&& has_left(address) && false'
@@ -54,10 +54,10 @@ degraded "a pod with unread files is sent the map in vain" exchange/mod.rs 'self
 degraded "a restart ends it" disk/unready_marker.rs '(Self::Degraded, format!("doubted {until_ms}\n"))' '(Self::Degraded, format!("{until_ms}\n"))'
 degraded "a file keeps it for ever" disk/unready_marker.rs 'until_ms.saturating_sub(wall_ms)' 'until_ms.saturating_sub(wall_ms * 0)'
 degraded "files that are read late take the map away" gossip/lifecycle/readiness.rs 'if !self.has_map() {' 'if !self.has_map() || true {'
-degraded "a failing second Service holds everybody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
-degraded "a failing second Service holds nobody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
+degraded "a failing ready Service holds everybody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
+degraded "a failing ready Service holds nobody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
 mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/lifecycle/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
-mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/membership/member.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
+mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/membership/member/health.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/lifecycle/rejoin.rs \
     'if self.is_rejoining_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
 mutation "a snapshot is sent before the peers were asked" src/core/gossip/lifecycle/rejoin.rs \
@@ -140,28 +140,28 @@ mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs 
     'is_list_current && group::may_exit_alone(members)' 'is_list_current && !group::may_exit_alone(members) && revision == 0' \
     --lib gossip::drain::
 mutation "a node counts once for each of its addresses" src/core/gossip/membership/confirmations.rs 'nodes.dedup();' '' --test core_tests scheduler::members
-mutation "a replica that no longer responds counts" src/core/gossip/membership/member.rs \
-    'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }' --test core_tests scheduler::members
+mutation "a replica that no longer responds counts" src/core/gossip/membership/member/mod.rs \
+    'self.health.record_failure(failure, now_ms);' 'if !self.is_alive() { self.health.record_failure(failure, now_ms); }' --test core_tests scheduler::members
 mutation "a replica need not respond again after a newcomer" src/core/gossip/membership/members.rs \
     'has_responded_since(self.newcomer_response)' 'has_responded_since(0)' --test core_tests scheduler::members
 mutation "nodes that all drain let each other go" src/core/gossip/membership/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),' --test core_tests scheduler::members
-mutation "the drain counts on what was confirmed before it" src/core/gossip/membership/members.rs 'process.confirmed_revision = 0;' '' --test core_tests scheduler::members
+mutation "the drain counts on what was confirmed before it" src/core/gossip/membership/member/process.rs 'self.confirmed_revision = 0;' '' --test core_tests scheduler::members
 mutation "replicas=all counts who has not confirmed" src/core/gossip/membership/confirmations.rs \
     '!self.include(member)' '!Self::of(self.members, 0).include(member)' --test core_tests scheduler::members
-mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/membership/member.rs \
+mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/membership/member/health.rs \
     'streak.since_ms + SETTLED_MS' 'streak.since_ms' --test core_tests scheduler::transitions
 mutation "an address that is missing from one answer has left" src/core/gossip/membership/transitions.rs \
     'get_or_insert(now_ms) + SETTLED_MS' 'get_or_insert(now_ms) + 0 * SETTLED_MS' --test core_tests scheduler::transitions
 mutation "what never responded is said to be back" src/core/gossip/membership/transitions.rs \
     '(FailingFromTheStart, Transition::Failing)' '(FailingAfterJoining, Transition::Failing)' --test core_tests scheduler::transitions
 mutation "a peer that has failed once waits for its round" src/core/gossip/schedule/scheduler.rs \
-    '!member.keeps_failing()' 'false' --test core_tests scheduler::transitions
+    '!keeps_failing' 'false' --test core_tests scheduler::transitions
 mutation "a peer has everything, says a node of which none has" src/core/gossip/membership/confirmations.rs \
     'confirmed.unwrap_or(0)' 'confirmed.unwrap_or(u64::MAX)' --test core_tests scheduler::members
 promise "nodes that drain count on each other" src/core/gossip/membership/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),'
 promise "a node is counted once for each of its addresses" src/core/gossip/membership/confirmations.rs 'nodes.dedup();' ''
 promise "a replica that was replaced still counts" src/core/gossip/membership/members.rs 'has_responded_since(self.newcomer_response)' 'has_responded_since(0)'
-promise "a replica that is gone still counts" src/core/gossip/membership/member.rs 'self.health = Health::Failing(Box::new(streak));' 'if !self.is_alive() { self.health = Health::Failing(Box::new(streak)); }'
+promise "a replica that is gone still counts" src/core/gossip/membership/member/mod.rs 'self.health.record_failure(failure, now_ms);' 'if !self.is_alive() { self.health.record_failure(failure, now_ms); }'
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || elapsed_ms > 0)'
 mutation "a second exchange is opened with a peer" src/core/gossip/schedule/calls.rs \
@@ -173,11 +173,11 @@ mutation "exchanges that take long leave no room" src/core/gossip/schedule/calls
     'additional().min(MAX_SLOW)' 'additional().min(0)' --test core_tests scheduler::
 mutation "a busy peer has failed" src/core/gossip/schedule/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
-mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/schedule/scheduler.rs \
-    'member.wanted = member.wanted.max(call.wanted);' '' --test core_tests scheduler::rounds
-mutation "a peer that always has more is asked for ever" src/core/gossip/schedule/scheduler.rs \
-    'member.futile_calls <= MAX_FUTILE_CALLS' 'true' --test core_tests scheduler::pacing
-mutation "a large map is fetched by rounds" src/core/gossip/schedule/scheduler.rs \
+mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/membership/member/call_plan.rs \
+    'self.wanted = self.wanted.max(wanted);' '' --test core_tests scheduler::rounds
+mutation "a peer that always has more is asked for ever" src/core/gossip/membership/member/call_plan.rs \
+    'self.futile_calls <= MAX_FUTILE_CALLS' 'true' --test core_tests scheduler::pacing
+mutation "a large map is fetched by rounds" src/core/gossip/membership/member/call_plan.rs \
     'if moved_records { 0 }' 'if moved_records && false { 0 }' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/schedule/scheduler.rs \
     'Event::Refused(_) => members.discovery.hurry(now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
@@ -189,9 +189,9 @@ mutation "rest: rounds form no ring" src/core/gossip/schedule/rounds.rs \
     'self.cycle.extend(successor);' '' --test core_tests scenarios::rest
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/schedule/rounds.rs \
     'ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'ttl_ms' --test core_tests scenarios::rest
-news "a slow forwarder stays" gossip/membership/member.rs ' && !self.is_slow' ''
+news "a slow forwarder stays" gossip/membership/member/tree_role.rs ' && !self.is_slow' ''
 news "the rounds of a large group leave the ring" gossip/schedule/rounds.rs 'self.has_map_changed && self.is_in_order' 'self.has_map_changed && self.is_in_order && false'
-mutation "a node rests before it has seen every peer" src/core/gossip/membership/member.rs \
+mutation "a node rests before it has seen every peer" src/core/gossip/membership/member/process.rs \
     'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone

@@ -46,7 +46,7 @@ room "a stalemate is compared again and again" exchange/comparison.rs 'if !is_kn
 room "a full pod is isolated" exchange/conclusions.rs 'self.summary.lacks_only_room && is_best_peer' 'false && is_best_peer'
 room "a pod rests by calling only its full successor" gossip/schedule/rounds.rs 'if stand_in.is_some() &&' 'if false &&'
 
-room_test "a group with a full pod never rests" gossip/membership/member.rs ' || self.is_in_stalemate)' ')' scenarios::full
+room_test "a group with a full pod never rests" gossip/membership/member/process.rs ' || self.is_in_stalemate())' ')' scenarios::full
 room_test "a full peer makes an outgrown pod ready" gossip/state.rs '!(summary.peer_is_full &&' '!(false &&' scenarios::full
 room_test "nobody asks whether a silent pod has drained" gossip/membership/peer_exchange.rs '.chain(silent_ttl_sources)' '.chain(silent_ttl_sources.take(0))' scenarios::tombstone_ttls
 room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_small &&' 'if false && is_small &&' exchange::full

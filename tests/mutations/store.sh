@@ -176,7 +176,7 @@ mutation "clocks: a visitor's uptime is forgotten" src/core/store/peer_clocks.rs
     --test core_tests exchange::clocks
 mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
     'self.has_been_alone = true;' '' --lib peer_clocks::
-clocks "a guest has a vote" gossip/membership/member.rs '!self.is_listed && self.is_draining()' 'false'
+clocks "a guest has a vote" gossip/membership/member/mod.rs '!self.is_listed && self.is_draining()' 'false'
 clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'clock_voters(&self.members).next().is_none()' 'self.members.all().is_empty()'
 clocks "a former peer's clock goes unreported" gossip/membership/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
 clocks "versions from the future go unreported" gossip/membership/clock_fault.rs 'return Some(Self::OwnVersions { ahead_ms });' ''

@@ -1,4 +1,4 @@
-//! Imports between the files of `src` form no cycle.
+//! Imports between the files of `src` form no cycle, and those of `core/gossip` go one way.
 
 use crate::source::{code, sources, without_tests};
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,4 +131,22 @@ fn imports_between_files_form_no_cycle() {
 
     let cyclic = cyclic_imports(&modules(sources()));
     assert!(cyclic.is_empty(), "{cyclic:#?}");
+}
+
+/// The folder or file of `core/gossip` that holds this module.
+fn part_of_gossip(module: &str) -> Option<&str> {
+    module.strip_prefix("crate::core::gossip::")?.split("::").next()
+}
+
+#[test]
+fn the_folders_of_gossip_build_on_membership_alone() {
+    let modules = modules(sources());
+
+    for folder in ["membership", "schedule", "lifecycle"] {
+        let inside = modules.keys().filter(|module| part_of_gossip(module) == Some(folder));
+        let imports: Vec<String> = inside.flat_map(|module| imports_of(&modules, module)).collect();
+
+        let parts: BTreeSet<&str> = imports.iter().filter_map(|to| part_of_gossip(to)).collect();
+        assert_eq!(parts, BTreeSet::from(["membership", folder]));
+    }
 }

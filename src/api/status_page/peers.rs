@@ -33,9 +33,9 @@ impl PeerState {
         if peer.is_failing() {
             return Self::Failing;
         }
-        let Some(process) = &peer.process else { return Self::Unknown };
+        let Some(process) = peer.process() else { return Self::Unknown };
 
-        match process.incomplete_since_ms {
+        match process.incomplete_since_ms() {
             None => Self::Agrees,
             Some(since_ms) if uptime_ms < since_ms + LASTING_DIFFERENCE_MS => Self::CatchingUp,
             Some(_) => Self::Differs,
@@ -73,7 +73,7 @@ fn write_row(out: &mut String, peer: &Member, names: &PodNames, uptime_ms: u64) 
 
     match PeerState::of(peer, uptime_ms) {
         PeerState::Unknown => out.push_str("<td>unknown"),
-        PeerState::Failing => write!(out, "<td class=r>failed ×{}", peer.failures()),
+        PeerState::Failing => write!(out, "<td class=r>failed ×{}", peer.health.failures()),
         PeerState::Differs => out.push_str("<td class=a>differs"),
         PeerState::CatchingUp => out.push_str("<td>catching up"),
         PeerState::Agrees => out.push_str("<td class=g>agrees"),
@@ -87,12 +87,12 @@ fn write_row(out: &mut String, peer: &Member, names: &PodNames, uptime_ms: u64) 
 }
 
 fn last_exchange(peer: &Member, uptime_ms: u64) -> Option<String> {
-    let elapsed_ms = uptime_ms.saturating_sub(peer.process.as_ref()?.exchanged_at_ms);
+    let elapsed_ms = uptime_ms.saturating_sub(peer.process()?.exchanged_at_ms);
     Some(format!("{} ago", readable_duration(elapsed_ms)))
 }
 
 fn clock_offset(peer: &Member) -> Option<String> {
-    let offset_ms = peer.process.as_ref()?.clock_offset_ms?;
+    let offset_ms = peer.process()?.clock_offset_ms?;
     let sign = if offset_ms < 0 { "−" } else { "+" };
     Some(format!("{sign}{}", readable_duration(offset_ms.unsigned_abs())))
 }

@@ -1,7 +1,7 @@
 //! The *drain*, or graceful shutdown: a node that was told to exit first hands its writes over to
 //! peers that keep running.
 //!
-//! A pod whose hand-over has found no taker holds the *last copy* of its keys. If such a pod has
+//! A pod whose hand-over has reached no peer holds the *last copy* of its keys. If such a pod has
 //! time left, it stays for the pod that replaces it, but takes no more writes.
 
 use super::membership::{Members, ReplicaAcks, group};
@@ -87,6 +87,8 @@ impl Drain {
     /// A client that keeps writing must not keep the drain from ending. So the store also closes
     /// once peers hold what it had when the drain began, or halfway through the timeout.
     pub fn poll(&self, store: &mut Store, members: &Members, uptime_ms: u64) -> DrainPhase {
+        debug_assert!(store.is_draining(), "a drain is never cancelled");
+
         let peers_hold_initial_writes =
             ReplicaAcks::of(members, self.initial_revision).suffice_for_drain();
         if peers_hold_initial_writes {
@@ -150,8 +152,8 @@ fn is_pod_with_last_copy(store: &Store, members: &Members) -> bool {
 /// Whether every member that answers promptly has been told that this node is draining.
 fn know_of_our_drain(members: &Members) -> bool {
     members.all().iter().all(|member| {
-        let knows = member.process.as_ref().is_some_and(|process| process.knows_of_our_drain);
-        knows || member.is_draining() || member.is_suspect() || member.is_slow
+        let knows = member.process().is_some_and(|process| process.knows_of_our_drain);
+        knows || member.is_draining() || member.is_suspect() || member.tree.is_slow()
     })
 }
 

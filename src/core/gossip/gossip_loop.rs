@@ -37,8 +37,8 @@ pub struct GossipLoop {
     scheduler: Scheduler,
     outbox: Outbox,
     batching: Batching,
-    /// A copy from the latest run, so that sending a write need not lock the state. Every call ends
-    /// with a run.
+    /// A copy from the latest run of the loop, so that sending a write need not lock the state. The
+    /// copy is current, since the loop runs after every call.
     last_complete: LastComplete,
     /// The batch being sent. It is reused, since allocating costs more than sending.
     batch: Batch,
@@ -117,7 +117,7 @@ impl GossipLoop {
             scheduler,
             outbox,
             batching: Batching::default(),
-            last_complete: state.rejoin.last_complete,
+            last_complete: state.rejoin.last_complete(),
             batch: Batch::default(),
             resend_at_ms: None,
             gossip_wakes_at_ms: 0,
@@ -292,7 +292,7 @@ impl GossipLoop {
         effects: &mut Effects,
         now_ms: u64,
     ) {
-        self.last_complete = state.rejoin.last_complete;
+        self.last_complete = state.rejoin.last_complete();
 
         let members = &mut state.members;
         let outbox = &mut self.outbox;
@@ -369,7 +369,7 @@ impl GossipLoop {
     }
 
     /// Returns whether the gossip thread would sleep too long for these effects, and must be woken.
-    /// That costs as much as sending the pushes.
+    /// Waking the thread after every write would cost as much as sending the pushes.
     pub fn shorten_sleep(&mut self, effects: &Effects) -> bool {
         let is_earlier = effects.next_run_ms < self.gossip_wakes_at_ms;
         self.gossip_wakes_at_ms = self.gossip_wakes_at_ms.min(effects.next_run_ms);

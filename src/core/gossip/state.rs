@@ -6,7 +6,7 @@
 
 use super::lifecycle::{Lifecycle, NodeSettings, Now, Ready, Rejoin};
 use super::membership::{
-    Discovery, LoneLookUps, MAX_PAUSE_MS, Member, Members, Resolution, complete_params,
+    Discovery, LoneLookUps, MAX_PAUSE_MS, Members, Resolution, complete_params,
     record_peer_exchange,
 };
 use crate::core::exchange::{Exchange, ExchangeParams, Summary};
@@ -67,7 +67,10 @@ impl GossipState {
             self.rejoin.note_alone();
         }
 
+        let had_map = self.lifecycle.has_map();
         let ready = self.lifecycle.poll_readiness(&self.members, uptime_ms);
+        debug_assert!(self.lifecycle.has_map() || !had_map, "a node has the map for good");
+
         if self.lifecycle.is_ready() {
             self.members.advance_join();
         }
@@ -102,14 +105,17 @@ impl GossipState {
         self.apply_tombstone_ttl(store, uptime_ms);
         let has_clock_jumped = self.record_clock(store, key_hash(&peer.to_string()), summary);
 
-        // A starting node calls five times a second, and a stalled roll-out may last for hours.
+        // A starting node calls five times a second. If it has no room for the map, it slows down,
+        // since the roll-out may stall for hours.
         let is_outgrown = self.lifecycle.outgrown_by(&self.members).is_some();
-        if is_outgrown && summary.taken == 0 {
-            self.members.update(peer, |pod| pod.back_off.retry_at(uptime_ms + MAX_PAUSE_MS));
+        if let Some(plan) = self.members.plan(peer).filter(|_| is_outgrown && summary.taken == 0) {
+            plan.retry_at(uptime_ms + MAX_PAUSE_MS);
         }
 
-        // A full peer lacks keys itself, so another pod may yet show that they do not fit here.
-        let may_be_outgrown = || is_outgrown || self.members.listed().any(Member::is_untried);
+        // A full peer has only a part of the map. That part makes this node ready only if no other
+        // pod can still show that the whole map does not fit here.
+        let may_be_outgrown =
+            || is_outgrown || self.members.listed().any(|pod| pod.health.is_untried());
         let has_map = summary.has_caught_up && !(summary.peer_is_full && may_be_outgrown());
 
         let ready = if has_map { self.lifecycle.catch_up(uptime_ms) } else { None };
@@ -130,7 +136,7 @@ impl GossipState {
         // A pod that has the keys of a degraded node says `starting` even while it serves.
         let inherits_degraded = summary.is_complete() && self.lifecycle.degraded_cause().is_some();
         if summary.peer_asks_for_addresses && (inherits_degraded || !summary.peer_is_starting) {
-            self.members.update(caller, |member| member.has_caught_up = true);
+            self.members.record_caught_up(caller);
         }
         concerns_scheduler
     }

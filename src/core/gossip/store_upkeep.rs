@@ -2,7 +2,7 @@
 //! expired, whose tombstone TTL applies, and which tombstones need not wait for peers any more.
 //!
 //! The store knows no members, and the table of members knows no store. The methods here read the
-//! one and tell the other.
+//! table, and update the store.
 
 use super::membership::{Member, Members, group};
 use super::state::GossipState;
@@ -37,7 +37,7 @@ impl GossipState {
         }
 
         let has_jumped = store.peer_clocks.record(address_hash, node, offset_ms, voter_count);
-        if let Some(is_younger) = rows.find_map(|peer| peer.process.as_ref()?.is_younger) {
+        if let Some(is_younger) = rows.find_map(|peer| peer.process()?.is_younger) {
             store.peer_clocks.record_start(node, is_younger);
         }
         has_jumped
@@ -76,11 +76,8 @@ impl GossipState {
 
     /// Tells the store whose tombstone TTL applies now.
     pub(super) fn apply_tombstone_ttl(&mut self, store: &mut Store, now_ms: u64) {
-        let Members { tombstone_ttls, members, departures, .. } = &mut self.members;
-        let own_ttl_ms = store.expiry.own_ttl_ms();
-        store
-            .expiry
-            .follow(tombstone_ttls.poll_ttl_source(members, departures, own_ttl_ms, now_ms));
+        let ttl_source = self.members.poll_ttl_source(store.expiry.own_ttl_ms(), now_ms);
+        store.expiry.follow(ttl_source);
     }
 
     /// Tells the store which of its tombstones need not wait for peers any more.
@@ -95,10 +92,8 @@ impl GossipState {
             store.expiry.note_others_listed();
         }
         if store.expiry.awaits_confirmation() {
-            let revisions = self.members.listed().map(|member| match &member.process {
-                Some(process) => process.confirmed_revision,
-                None => 0,
-            });
+            let processes = self.members.listed().map(Member::process);
+            let revisions = processes.map(|known| known.map_or(0, |peer| peer.confirmed_revision));
             store.record_confirmed_by_all(revisions.min().unwrap_or(0));
         }
     }
@@ -112,5 +107,5 @@ fn clock_voters(members: &Members) -> impl Iterator<Item = &Member> {
 /// A join gives no vote either: a pod that was killed would vote beside its replacement, which
 /// may have the same wrong clock.
 fn has_vote(members: &Members, member: &Member) -> bool {
-    member.is_listed || !(member.is_guest() || members.has_only_joined(member.address))
+    member.is_listed() || !(member.is_guest() || members.has_only_joined(member.address))
 }

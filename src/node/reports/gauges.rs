@@ -67,7 +67,7 @@ fn store_gauges(node: &Node) -> Vec<Gauge> {
 
 fn process_gauges(node: &Node) -> Vec<Gauge> {
     let memory = &node.memory;
-    let agrees = |peer: &Member| peer.process.as_ref().is_some_and(|process| process.agreed);
+    let agrees = |peer: &Member| peer.process().is_some_and(|process| process.agrees());
     let GossipState { members, lifecycle, .. } = &*node.state();
     let is_ready = lifecycle.not_ready_reason(members, node.uptime_ms()).is_none();
     let count_listed =
@@ -94,7 +94,7 @@ fn process_gauges(node: &Node) -> Vec<Gauge> {
             "peers in DNS that had the same map as this pod in their last exchange";
         "peersFailing", "peers_failing", count_listed(Member::is_failing),
             "peers in DNS with which this pod's last attempt at an exchange failed";
-        "peersRefusing", "peers_refusing", count_listed(|peer| peer.refused_at_ms.is_some()),
+        "peersRefusing", "peers_refusing", count_listed(|peer| peer.health.refused_at_ms().is_some()),
             "peers in DNS that use another protocol or key, which keeps a new pod from \
              becoming ready";
         "blockedRequests", "blocked_requests", memory.blocked_request_count(),

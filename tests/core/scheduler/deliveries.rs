@@ -160,7 +160,7 @@ fn deliveries_to_untried_addresses_leave_one_slot_to_the_peers_that_answer() {
     // Only the peer of the first round has ever answered.
     writer.pod.waiting = Waiting::Somebody;
     let [peer] = writer.calls_at(121)[..] else { panic!("one slot is left") };
-    assert!(writer.pod.members.get(to_address(peer)).unwrap().process.is_some());
+    assert!(writer.pod.members.get(to_address(peer)).unwrap().process().is_some());
 }
 
 #[test]

@@ -332,13 +332,17 @@ fn failures_in_a_row_are_counted_for_listed_addresses() {
     fail(&mut members, 1);
     fail(&mut members, 9);
     assert_eq!(members.all().len(), 1);
-    assert_eq!(members.all()[0].failures(), 2);
+    assert_eq!(members.all()[0].health.failures(), 2);
 
     be_called(&mut members, confirming(7, 0));
-    assert_eq!(members.all()[0].failures(), 2, "its call does not show that we can reach it");
+    assert_eq!(
+        members.all()[0].health.failures(),
+        2,
+        "its call does not show that we can reach it"
+    );
 
     call(&mut members, 1, confirming(7, 0));
-    assert_eq!(members.all()[0].failures(), 0);
+    assert_eq!(members.all()[0].health.failures(), 0);
 }
 
 #[test]

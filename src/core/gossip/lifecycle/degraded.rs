@@ -79,7 +79,7 @@ impl Degraded {
     /// left before the node reached it. Peers must hear of this: a newer node may never see that
     /// pod, and would conclude that there is no map.
     pub fn while_waiting(members: &Members, now_ms: u64) -> Option<Self> {
-        let is_map_out_of_reach = members.has_missed_pod || misses_serving_pod(members);
+        let is_map_out_of_reach = members.has_missed_pod() || misses_serving_pod(members);
 
         let grounds = Grounds::Found(Cause::UnreachedPod);
         is_map_out_of_reach.then_some(Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS })
@@ -138,7 +138,7 @@ impl Degraded {
             }
             self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);
         }
-        if self.awaits_listed_pods() && members.has_missed_pod {
+        if self.awaits_listed_pods() && members.has_missed_pod() {
             self.grounds = Grounds::Found(Cause::MissedPod);
         }
 
@@ -185,7 +185,7 @@ fn find_cause(members: &Members) -> Option<Cause> {
 
     // After an outdated answer, the node would not notice that an unreached pod is deleted.
     let may_go_unnoticed = is_any_unreached && !group::is_list_credible(members);
-    if members.has_missed_pod || is_any_serving || may_go_unnoticed {
+    if members.has_missed_pod() || is_any_serving || may_go_unnoticed {
         Some(Cause::MissedPod)
     } else if is_any_unreached {
         Some(Cause::UnreachedPod)
@@ -198,7 +198,7 @@ fn find_cause(members: &Members) -> Option<Cause> {
     }
 }
 
-/// Whether the second Service lists a pod that does not answer, and whose keys the node lacks.
+/// Whether the ready Service lists a pod that does not answer, and whose keys the node lacks.
 fn misses_serving_pod(members: &Members) -> bool {
     let is_missed = |address| members.get(address).is_some_and(Member::is_missed);
     members.discovery.ready_addresses().any(is_missed)

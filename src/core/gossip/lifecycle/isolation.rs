@@ -59,7 +59,7 @@ pub(crate) struct LastComplete {
     wall_ms: u64,
     /// The shortest tombstone TTL in the group as of that exchange. The other pods may go by it
     /// during our absence, whatever our own is.
-    pub shortest_ttl_ms: u64,
+    pub(super) shortest_ttl_ms: u64,
 }
 
 impl LastComplete {

@@ -41,7 +41,8 @@
 //! A timeout cannot tell dead pods from unreachable ones, but Kubernetes can. With
 //! `READY_DNS_NAME`, the node is *held back* (kept unready) while other pods may be serving.
 //! Waiting then costs nothing, whereas becoming ready would make the roll-out terminate those pods.
-//! A node that has restored the map waits beyond the DNS lag only if the lists are evidently live.
+//! A node that has restored the map waits beyond the DNS lag only if DNS lists it as starting,
+//! which shows that the control plane still updates the lists.
 
 use super::degraded::{Cause, Degraded, End};
 use crate::core::gossip::membership::{LargerPod, Member, Members, group};
@@ -202,6 +203,7 @@ impl Lifecycle {
 
     /// The node begins to read its snapshot file, and cannot become ready meanwhile.
     pub fn begin_loading(&mut self) {
+        debug_assert!(!self.is_ready(), "a ready node stays ready");
         self.phase = Phase::Loading;
     }
 
@@ -268,6 +270,8 @@ impl Lifecycle {
     }
 
     fn become_ready(&mut self, reason: Ready, uptime_ms: u64) {
+        debug_assert_eq!(self.has_map(), reason == Ready::CaughtUp, "only a peer gives the map");
+
         self.ready_at_ms = uptime_ms;
         self.first_save.note_ready(uptime_ms);
 
@@ -327,10 +331,11 @@ impl Lifecycle {
         Some(reason)
     }
 
-    /// DNS never lists a guest, so a guest can tell an old answer only by reaching nobody in it.
+    /// A pod recognises an old DNS answer by its own absence from it. DNS never lists a guest, so a
+    /// guest suspects an old answer as long as no listed pod with the map has responded.
     fn may_dns_hide_group(&self, members: &Members) -> bool {
         if self.is_guest_by_dns(members) {
-            return members.discovery.is_cache_time_declared() && members.admitted_ms.is_none();
+            return members.discovery.is_cache_time_declared() && members.admitted_ms().is_none();
         }
         group::may_dns_hide_peers(members)
     }
@@ -341,7 +346,9 @@ impl Lifecycle {
 
     fn reason_to_stop_waiting(&self, members: &Members, uptime_ms: u64) -> Option<Ready> {
         let is_tried = |member: &Member| {
-            member.is_compared() || member.seems_absent() || members.has_left(member, uptime_ms)
+            member.is_compared()
+                || member.health.seems_absent()
+                || members.has_left(member, uptime_ms)
         };
         let has_tried_all = || members.all().iter().all(is_tried);
 
@@ -402,7 +409,7 @@ impl Lifecycle {
             return false;
         }
 
-        // If every pod has answered, the second Service could name no other.
+        // If every pod has answered, the ready Service could name no further pod.
         let has_asked_all = discovery.lists_us() && group::are_all_compared(members);
         let lacks_ready_list =
             discovery.awaits_ready_name() || (discovery.is_ready_name_silent() && !has_asked_all);
@@ -417,7 +424,8 @@ impl Lifecycle {
     }
 
     /// Whether the node has restored the map, and DNS does not show that the control plane has seen
-    /// this start. If that outlasts the caches, the lists are frozen, and may name former pods.
+    /// this pod start. If DNS still does not show that once its caches have expired, then its lists
+    /// are frozen, and may name pods that no longer exist.
     fn doubts_ready_list(&self, members: &Members) -> bool {
         let discovery = &members.discovery;
         let is_listed_as_starting = discovery.lists_us() && !discovery.lists_us_as_ready();

@@ -14,7 +14,7 @@
 use super::isolation::{LastComplete, Now};
 use super::readiness::{Lifecycle, ReadyTimeout};
 use crate::core::exchange::{Completeness, ExchangeParams, ResponderTrust, Summary};
-use crate::core::gossip::membership::{LoneLookUps, Members, group};
+use crate::core::gossip::membership::{LoneLookUps, Member, Members, group};
 use crate::core::store::{NodeRevision, SaveInterval, Store, Version};
 use crate::core::wire::WIRE_VERSIONS;
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ const MAX_BYSTANDERS: usize = 64;
 #[derive(Clone)]
 pub struct Rejoin {
     settings: NodeSettings,
-    pub(crate) last_complete: LastComplete,
+    last_complete: LastComplete,
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
     former_ids: Vec<NodeRevision>,
@@ -80,8 +80,8 @@ enum State {
 struct RejoinAttempt {
     /// The newest version from before the absence; `None` once the deletion reports are in.
     withholds_up_to: Option<Version>,
-    /// What was confirmed before the absence. One peer's confirmation during the rejoin must not
-    /// lend weight to what another remembers from before it.
+    /// What was confirmed before the absence. An entry that one peer confirms during the rejoin may
+    /// not have reached a second peer yet, and must not count as deleted there.
     confirmed_up_to: Option<Version>,
     is_from_file: bool,
     first_exchange_ms: Option<u64>,
@@ -100,9 +100,20 @@ enum PeerKind {
     Listed,
     /// Another pod that we have called.
     Unlisted,
-    /// A peer that is no sign of the group being in reach: one that has called us, or a guest. If
-    /// this node is a guest, a pod that is cut off itself counts as one too.
+    /// A peer that has called us, or a guest. Neither shows that we can reach the group. If this
+    /// node is a guest, then a pod that is cut off from the group is a bystander too.
     Bystander,
+}
+
+/// Whether a rejoining node can hope for deletion reports.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outlook {
+    /// DNS does not say whom to ask, so the limit on withholding does not start to run.
+    PodsUnknown,
+    /// A single replica that has started from its files never gets a report. Its Jobs share one
+    /// wait, or each of them would have to wait.
+    Alone,
+    ReportsExpected,
 }
 
 /// Each bystander has a wait of its own. Otherwise a Job beside a pod that is cut off would use up
@@ -125,6 +136,8 @@ enum RejoinStatus {
 struct DeletionReport {
     node: u32,
     was_conclusive: bool,
+    /// Whether the peer is neither starting nor isolated, and has every entry that we still hold.
+    vouches: bool,
 }
 
 // Starting, and noticing an absence.
@@ -166,6 +179,10 @@ impl Rejoin {
         self.state = State::Rejoining(from_file);
         self.former_ids = former_ids;
         self.confirmed_up_to = confirmed_up_to;
+    }
+
+    pub(crate) fn last_complete(&self) -> LastComplete {
+        self.last_complete
     }
 
     /// Whether the node has completed no call to a replica within half of the tombstone TTL.
@@ -264,13 +281,13 @@ impl Rejoin {
 
         let is_present = match &mut self.state {
             State::Rejoining(attempt) => {
-                let is_alone = lone_look_ups.may_purge_alone(members);
-                attempt.record_exchange(members, is_alone, peer_kind, summary) == RejoinStatus::Over
+                let outlook = Outlook::of(members, lone_look_ups, peer_kind);
+                attempt.record_exchange(members, outlook, peer_kind, summary) == RejoinStatus::Over
             }
             State::Present { .. } => true,
-            // A new node counts as isolated until a call of its own has succeeded. A draining
-            // peer does not end that, so the node would at once withhold the keys that it has
-            // fetched.
+            // A new node counts as isolated until a call of its own has succeeded. A call to a
+            // draining peer does not end the isolation. So if the node became `Present` now, it
+            // would begin a rejoin at once, and withhold the keys that it has just fetched.
             State::New if summary.peer_is_draining => false,
             State::New => is_in_touch || (has_called_listed && summary.is_conclusive()),
         };
@@ -345,10 +362,22 @@ impl PeerKind {
 
         if peer.is_guest() || is_cut_off_with_us {
             Self::Bystander
-        } else if peer.is_listed {
+        } else if peer.is_listed() {
             Self::Listed
         } else {
             Self::Unlisted
+        }
+    }
+}
+
+impl Outlook {
+    fn of(members: &Members, lone_look_ups: &LoneLookUps, peer_kind: PeerKind) -> Self {
+        if peer_kind != PeerKind::Listed && group::why_incomplete(members).is_some() {
+            Self::PodsUnknown
+        } else if lone_look_ups.may_purge_alone(members) {
+            Self::Alone
+        } else {
+            Self::ReportsExpected
         }
     }
 }
@@ -401,64 +430,43 @@ impl RejoinAttempt {
     fn record_exchange(
         &mut self,
         members: &Members,
-        is_alone: bool,
+        outlook: Outlook,
         peer_kind: PeerKind,
         summary: &Summary,
     ) -> RejoinStatus {
         let Some(peer) = summary.peer else { return RejoinStatus::Ongoing };
-        let began_ms = summary.began_at_uptime_ms;
-        let gives_report = peer_kind == PeerKind::Listed;
 
-        // The limit on withholding starts to run only once the node can ask for deletion reports,
-        // which it cannot while DNS does not answer.
-        let can_ask_peers = gives_report || group::why_incomplete(members).is_none();
-
-        // A single replica that has started from its files never gets a deletion report. Its Jobs
-        // share one wait, or each of them would have to wait.
-        let expects_reports = can_ask_peers && !is_alone;
-        if peer_kind == PeerKind::Bystander && expects_reports {
-            if !summary.is_conclusive() {
-                self.note_waiting_bystander(peer, began_ms);
-            }
-            return RejoinStatus::Ongoing;
+        if peer_kind != PeerKind::Bystander || outlook != Outlook::ReportsExpected {
+            self.start_time_limits(outlook, summary);
+        } else if !summary.is_conclusive() {
+            self.note_waiting_bystander(peer, summary.began_at_uptime_ms);
         }
 
+        if peer_kind != PeerKind::Listed || has_more_to_compare(summary) {
+            return RejoinStatus::Ongoing;
+        }
+        self.add_report(members, DeletionReport::of(peer, summary));
+
+        // Any reports end the withholding, but only conclusive ones end the rejoin.
+        if self.reports_suffice(members, |_| true) {
+            self.withholds_up_to = None;
+        }
+        if self.reports_suffice(members, |report| report.was_conclusive) {
+            return RejoinStatus::Over;
+        }
+        RejoinStatus::Ongoing
+    }
+
+    /// Starts the limits on the rejoin and on withholding, unless they are running already.
+    fn start_time_limits(&mut self, outlook: Outlook, summary: &Summary) {
+        let began_ms = summary.began_at_uptime_ms;
         self.first_exchange_ms.get_or_insert(began_ms);
         self.last_exchange_ms = began_ms;
 
-        // No pod waits for a guest's old values, so a guest takes the time for all deletion
-        // reports.
-        if !summary.is_conclusive() && can_ask_peers && !summary.is_guest {
+        // No pod waits for a guest's old values, so a guest withholds them until it has all
+        // deletion reports.
+        if !summary.is_conclusive() && outlook != Outlook::PodsUnknown && !summary.is_guest {
             self.first_incomplete_ms.get_or_insert(began_ms);
-        }
-
-        // An exchange that was cut short but made progress is no deletion report yet, since the
-        // next exchange will reach further entries.
-        let is_cut_short =
-            summary.completeness == Completeness::CutShort && !summary.lacks_only_room;
-        let has_more_to_compare = is_cut_short && summary.purged + summary.taken > 0;
-        if !gives_report || has_more_to_compare {
-            return RejoinStatus::Ongoing;
-        }
-
-        self.add_report(
-            members,
-            DeletionReport { node: peer, was_conclusive: summary.is_conclusive() },
-        );
-        let has_all_reports = members.listed().all(|member| self.has_report_of(member.node()));
-        let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
-        let has_peer_all = summary.is_complete_except_postponed()
-            || (summary.lacks_only_room && summary.is_confirmed_by_peer);
-        let is_vouched_for = has_peer_all && is_peer_established;
-        if is_vouched_for || has_all_reports {
-            self.withholds_up_to = None;
-        }
-
-        let were_all_conclusive = self.reports.iter().all(|report| report.was_conclusive);
-        if (is_vouched_for && summary.is_conclusive()) || (has_all_reports && were_all_conclusive) {
-            RejoinStatus::Over
-        } else {
-            RejoinStatus::Ongoing
         }
     }
 
@@ -468,9 +476,34 @@ impl RejoinAttempt {
         let is_listed = |node| members.listed().any(|member| member.node() == Some(node));
         self.reports.retain(|earlier| earlier.node != report.node && is_listed(earlier.node));
         self.reports.push(report);
+        debug_assert!(self.reports.iter().all(|report| is_listed(report.node)));
     }
 
-    fn has_report_of(&self, node: Option<u32>) -> bool {
-        self.reports.iter().any(|report| Some(report.node) == node)
+    /// Whether the latest report vouches for all our entries, or else every listed peer has given a
+    /// report. Only the reports for which `counts` holds are considered.
+    fn reports_suffice(&self, members: &Members, counts: fn(&DeletionReport) -> bool) -> bool {
+        let is_vouched_for = self.reports.last().is_some_and(|last| last.vouches && counts(last));
+        let has_reported = |member: &Member| {
+            self.reports.iter().any(|report| Some(report.node) == member.node() && counts(report))
+        };
+        is_vouched_for || members.listed().all(has_reported)
     }
+}
+
+impl DeletionReport {
+    fn of(node: u32, summary: &Summary) -> Self {
+        let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
+        let has_peer_all = summary.is_complete_except_postponed()
+            || (summary.lacks_only_room && summary.is_confirmed_by_peer);
+
+        let vouches = has_peer_all && is_peer_established;
+        Self { node, was_conclusive: summary.is_conclusive(), vouches }
+    }
+}
+
+/// An exchange that was cut short but made progress is no deletion report yet, since the next
+/// exchange will reach further entries.
+fn has_more_to_compare(summary: &Summary) -> bool {
+    let is_cut_short = summary.completeness == Completeness::CutShort && !summary.lacks_only_room;
+    is_cut_short && summary.purged + summary.taken > 0
 }

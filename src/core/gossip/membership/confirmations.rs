@@ -108,12 +108,12 @@ impl<'a> ReplicaAcks<'a> {
     /// in the place of a listed node that is missing or cannot take the writes.
     pub fn count(&self, wanted: usize) -> usize {
         let all_acks = self.count_nodes(&|member| self.include(member));
-        let listed_acks = self.count_nodes(&|member| member.is_listed && self.include(member));
+        let listed_acks = self.count_nodes(&|member| member.is_listed() && self.include(member));
         if listed_acks == all_acks {
             return all_acks;
         }
 
-        let listed_able = self.count_nodes(&|member| member.is_listed && self.can_hold(member));
+        let listed_able = self.count_nodes(&|member| member.is_listed() && self.can_hold(member));
         let places_for_unlisted = wanted.saturating_sub(listed_able);
         all_acks.min(listed_acks + places_for_unlisted)
     }
@@ -129,7 +129,7 @@ impl<'a> ReplicaAcks<'a> {
             .filter(|member| !self.include(member) || self.members.needs_probe(member))
             .filter(move |member| match wanted {
                 ReplicaCount::Ready => self.counts_as_ready(member, now_ms),
-                _ => member.is_listed || (!member.seems_gone() && self.may_have_joined(member)),
+                _ => member.is_listed() || (!member.seems_gone() && self.may_have_joined(member)),
             })
             .map(|member| member.address)
     }
@@ -138,7 +138,7 @@ impl<'a> ReplicaAcks<'a> {
     /// room. At least one such node is needed, even if all members are draining too.
     pub fn suffice_for_drain(&self) -> bool {
         let needs_no_more = |member: &Member| {
-            let has_vanished = !member.is_listed && member.is_suspect();
+            let has_vanished = !member.is_listed() && member.is_suspect();
             member.is_draining()
                 || has_vanished
                 || self.has_taken_what_fits(member)
@@ -182,7 +182,7 @@ impl<'a> ReplicaAcks<'a> {
     fn counts_as_ready(&self, member: &Member, now_ms: u64) -> bool {
         let members = self.members;
         if !member.is_suspect() {
-            let is_in_group = member.is_listed || self.may_have_joined(member);
+            let is_in_group = member.is_listed() || self.may_have_joined(member);
             return is_in_group && !member.is_draining() && !self.is_too_small(member, now_ms);
         }
 
@@ -191,7 +191,7 @@ impl<'a> ReplicaAcks<'a> {
         // release, a pod that we have never reached is assumed to have left.
         let is_group_mixed = members.departures.mixed_ago_ms(now_ms).is_some();
         let is_assumed_to_have_left =
-            is_group_mixed && member.process.is_none() && self.may_ready_list_predate_us(now_ms);
+            is_group_mixed && member.process().is_none() && self.may_ready_list_predate_us(now_ms);
 
         members.may_be_serving(member, now_ms) && !is_assumed_to_have_left
     }
@@ -199,8 +199,10 @@ impl<'a> ReplicaAcks<'a> {
     /// Whether an unlisted member may be serving. A pod that is still fetching the map is not, and
     /// gets the write in its join. Until our own join is over, a pod may have joined without us.
     fn may_have_joined(&self, member: &Member) -> bool {
-        let is_unknown = member.process.is_none() && !self.members.has_joined();
-        member.has_caught_up || is_unknown || self.members.discovery.lists_as_ready(member.address)
+        let is_unknown = member.process().is_none() && !self.members.has_joined();
+        member.join.has_caught_up()
+            || is_unknown
+            || self.members.discovery.lists_as_ready(member.address)
     }
 
     /// Whether the member has no room for the map, and serves nobody. Both the pod, after the
@@ -221,7 +223,7 @@ impl<'a> ReplicaAcks<'a> {
         } else {
             discovery.omits_us()
         };
-        let is_new = now_ms < self.members.admitted_ms.unwrap_or(0) + discovery.lag_ms();
+        let is_new = now_ms < self.members.admitted_ms().unwrap_or(0) + discovery.lag_ms();
         omits_us && is_new && discovery.may_lag()
     }
 

@@ -37,7 +37,7 @@ impl Deletion {
             is_missing: vec![true; keys.len()],
             deleted: 0,
             may_lack_keys: !has_map,
-            first_call: members.next_call,
+            first_call: members.next_call(),
             revision: 0,
             tombstones_hash: 0,
         }

@@ -12,7 +12,7 @@ const MAX_ADDRESSES: usize = 1024;
 
 /// Times are kept as the moment at which a report expires, since the drain itself may precede the
 /// start of this process.
-pub(crate) struct Departures {
+pub(super) struct Departures {
     drained: Vec<(SocketAddr, u64)>,
     /// Until then the group counts as *mixed*: it has had a pod of a release up to 0.4.0, which
     /// does not report the drains of other pods.

@@ -1,8 +1,8 @@
 //! What the table of members says about the group as a whole.
 //!
-//! A node can be *alone* in seven senses, each named by what it permits. They form no ladder, since
-//! each must err on another side. A guest, for example, may have keys that a start should wait for,
-//! but needs no tombstones.
+//! A node can be *alone* in seven senses, each named by what it permits. They cannot be ordered
+//! from weak to strict, since each guards against another harm. A guest, for example, may have keys
+//! that a start should wait for, but needs no tombstones.
 
 use super::member::{Member, Process};
 use super::members::{Members, unlisted_ms};
@@ -45,7 +45,7 @@ pub fn undrained(members: &Members, now_ms: u64) -> impl Iterator<Item = (Socket
     let given_up = members.unlisted_peers.silent(now_ms).filter(move |&(address, _)| {
         members.get(address).is_none() && !members.departures.has_drained(address, now_ms)
     });
-    staying.map(|member| (member.address, member.heard_ms)).chain(given_up)
+    staying.map(|member| (member.address, member.heard_ms())).chain(given_up)
 }
 
 /// Whether a drain has nobody to wait for: no other node has been listed or met since the start.
@@ -57,12 +57,12 @@ pub fn may_exit_alone(members: &Members) -> bool {
 /// An unlisted caller may be a guest until it answers.
 pub(crate) fn owes_no_tombstones(members: &Members) -> bool {
     !members.all().iter().any(|member| {
-        let may_be_replica = member.process.is_some() && !member.is_guest();
-        member.is_listed || may_be_replica || members.discovery.lists_as_ready(member.address)
+        let may_be_replica = member.process().is_some() && !member.is_guest();
+        member.is_listed() || may_be_replica || members.discovery.lists_as_ready(member.address)
     })
 }
 
-/// From the first to the latest of the look-ups in a row that have shown no other pod.
+/// The time span in which every look-up, up to the latest, has shown no other pod.
 #[derive(Default)]
 pub struct LoneLookUps(Option<RangeInclusive<u64>>);
 
@@ -109,16 +109,16 @@ pub fn why_incomplete(members: &Members) -> Option<&'static str> {
 /// Whether DNS may be hiding the group from this pod: DNS omits the pod, and no member with
 /// the map has answered us yet.
 pub fn may_dns_hide_peers(members: &Members) -> bool {
-    members.discovery.omits_us() && members.admitted_ms.is_none()
+    members.discovery.omits_us() && members.admitted_ms().is_none()
 }
 
 /// When a member and this node last refused each other. Refusals no longer matter once a member
 /// with the map has answered us.
 pub fn refused_at_ms(members: &Members) -> Option<u64> {
-    if members.admitted_ms.is_some() {
+    if members.admitted_ms().is_some() {
         return None;
     }
-    members.all().iter().filter_map(|member| member.refused_at_ms).max()
+    members.all().iter().filter_map(|member| member.health.refused_at_ms()).max()
 }
 
 /// A pod whose limit is larger than this node's, and whose values do not fit here.
@@ -132,7 +132,7 @@ pub struct LargerPod {
 pub(crate) fn larger_pod(members: &Members) -> Option<LargerPod> {
     let staying = members.all().iter().filter(|member| !member.is_draining());
     let larger = staying.filter_map(|member| {
-        let Process { outgrown_size, responded_ms, .. } = **member.process.as_ref()?;
+        let Process { outgrown_size, responded_ms, .. } = *member.process()?;
         Some(LargerPod { address: member.address, size: outgrown_size?, responded_ms })
     });
     larger.max_by_key(|pod| pod.responded_ms)
@@ -162,14 +162,12 @@ pub(crate) fn unreached_serving(members: &Members) -> impl Iterator<Item = Socke
 /// Whether a listed pod that has the map responds.
 pub(crate) fn is_map_in_reach(members: &Members) -> bool {
     let responding = members.listed().filter(|member| member.is_alive());
-    responding
-        .filter_map(|member| member.process.as_ref())
-        .any(|peer| peer.map_status == MapStatus::Whole)
+    responding.filter_map(Member::process).any(|peer| peer.map_status == MapStatus::Whole)
 }
 
 /// The largest known clock offset of a listed peer, or 0.
 pub fn listed_clock_offset_ms(members: &Members) -> u64 {
-    let processes = members.listed().filter_map(|member| member.process.as_ref());
+    let processes = members.listed().filter_map(Member::process);
     let offsets = processes.filter_map(|process| process.clock_offset_ms);
     offsets.map(i64::unsigned_abs).max().unwrap_or(0)
 }

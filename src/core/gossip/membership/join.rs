@@ -18,7 +18,7 @@ const EXCHANGES_WITH_EACH: u8 = 2;
 
 /// How far this node has come with its own join.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Join {
+pub(super) enum Join {
     /// The node is still looking for the map.
     NotBegun,
     /// The calls from this number on count.
@@ -45,17 +45,17 @@ impl Join {
     /// Whether the join needs another exchange with this member.
     pub fn awaits(self, member: &Member) -> bool {
         // One peer may report the drain of a former pod, while another names the successor.
-        let seems_gone = if member.is_named { member.is_suspect() } else { member.seems_gone() };
-        self.is_calling() && member.join_exchanges < EXCHANGES_WITH_EACH && !seems_gone
+        let seems_gone =
+            if member.join.is_named() { member.is_suspect() } else { member.seems_gone() };
+        self.is_calling() && member.join.exchanges() < EXCHANGES_WITH_EACH && !seems_gone
     }
 
-    /// Counts a successful call to this member, if the call has fetched all that it could.
-    pub fn record_response(self, member: &mut Member, summary: &Summary) {
-        let Self::Calling { first_call } = self else { return };
+    /// Whether a successful call to this member counts toward the join: it must have begun during
+    /// the join, and have fetched all that it could.
+    pub fn counts_response(self, member: &Member, summary: &Summary) -> bool {
+        let Self::Calling { first_call } = self else { return false };
 
         let has_fetched = summary.has_all_of_peer || summary.is_either_side_full;
-        if has_fetched && member.asked.call >= first_call {
-            member.join_exchanges = member.join_exchanges.saturating_add(1);
-        }
+        has_fetched && member.plan.asked().call >= first_call
     }
 }

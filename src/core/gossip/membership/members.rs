@@ -1,6 +1,6 @@
 //! The membership list: a table with one [`Member`] for each address that this node gossips with.
 //!
-//! DNS lists most members. A pod that only the second Service (`READY_DNS_NAME`) names is a member
+//! DNS lists most members. A pod that only the ready Service (`READY_DNS_NAME`) names is a member
 //! too, but does not count as *listed*, and neither does a pod that is known from a
 //! [join](super::join). While the DNS answer is evidently out of date, the node also *takes
 //! introductions*: it calls all its [unlisted peers](super::unlisted_peers), and keeps those that
@@ -14,11 +14,11 @@
 use super::departures::Departures;
 use super::discovery::{Discovery, Environment, Resolution};
 use super::join::Join;
-use super::member::{Failure, Member, Priority, Process, Release};
+use super::member::{CallPlan, Failure, Member, Priority, Process, Release, SyncPoint, TreeRole};
 use super::tombstone_ttls::TombstoneTtls;
 use super::unlisted_peers::UnlistedPeers;
 use crate::core::exchange::{ResponderTrust, Summary};
-use crate::core::store::KnownToHave;
+use crate::core::store::{KnownToHave, TtlSource};
 use std::net::SocketAddr;
 
 /// The least time for which a pod that DNS does not list may yet be there. That time is two
@@ -31,32 +31,28 @@ const MAX_CLUSTER_IPS: usize = 2;
 /// All that this node knows about its peers.
 pub struct Members {
     /// Sorted by address.
-    pub(crate) members: Vec<Member>,
+    members: Vec<Member>,
 
     // Where the addresses come from.
     pub discovery: Discovery,
     pub(super) unlisted_peers: UnlistedPeers,
-    pub(crate) departures: Departures,
+    pub(super) departures: Departures,
 
     // The group as a whole.
     pub(crate) tombstone_ttls: TombstoneTtls,
-    /// Whether a pod that was listed beside this one has left DNS before we had its keys.
-    pub(crate) has_missed_pod: bool,
+    has_missed_pod: bool,
     /// Whether another node has been listed or met since the start.
     pub(super) has_known_others: bool,
-    /// When a member with the map first answered a call of ours.
-    pub(crate) admitted_ms: Option<u64>,
-    /// The number that our next call gets: see [`SyncPoint`](super::SyncPoint).
-    pub(crate) next_call: u64,
+    admitted_ms: Option<u64>,
+    next_call: u64,
     /// How many exchanges that we opened have succeeded. This gives each response a number.
     responses: u64,
     /// The number of the last response that was the first of its process.
     newcomer_response: u64,
-    /// When a peer last called us.
-    pub(crate) called_ms: Option<u64>,
+    called_ms: Option<u64>,
     /// Our store's revision as of the latest exchange.
     revision: u64,
-    pub(crate) join: Join,
+    join: Join,
     /// Whether this node is draining.
     is_draining: bool,
 
@@ -91,7 +87,7 @@ impl Members {
             discovery,
             unlisted_peers: UnlistedPeers::new(unlisted_peer_ms),
             departures: Departures::new(unlisted_peer_ms),
-            tombstone_ttls: TombstoneTtls::new(),
+            tombstone_ttls: TombstoneTtls::default(),
             has_missed_pod: false,
             has_known_others: false,
             admitted_ms: None,
@@ -117,7 +113,7 @@ impl Members {
 
     /// The members that DNS lists.
     pub fn listed(&self) -> impl Iterator<Item = &Member> + Clone {
-        self.members.iter().filter(|member| member.is_listed)
+        self.members.iter().filter(|member| member.is_listed())
     }
 
     pub fn get(&self, address: SocketAddr) -> Option<&Member> {
@@ -125,11 +121,11 @@ impl Members {
     }
 
     pub fn is_listed(&self, address: SocketAddr) -> bool {
-        self.get(address).is_some_and(|member| member.is_listed)
+        self.get(address).is_some_and(|member| member.is_listed())
     }
 
     /// Changes the member at this address, if there is one.
-    pub(crate) fn update<T>(
+    fn update<T>(
         &mut self,
         address: SocketAddr,
         change: impl FnOnce(&mut Member) -> T,
@@ -167,7 +163,7 @@ impl Members {
     /// Records a look-up of the name with this index. Returns whether its answer has changed.
     pub fn record_look_up(&mut self, name: usize, resolution: Resolution, now_ms: u64) -> bool {
         let is_dead = |&address: &SocketAddr| {
-            search(&self.members, address).is_ok_and(|index| self.members[index].is_dead())
+            search(&self.members, address).is_ok_and(|index| self.members[index].health.is_dead())
         };
 
         let has_changed = self.discovery.record(name, resolution, is_dead, now_ms);
@@ -179,20 +175,16 @@ impl Members {
 
     /// Replaces the listed addresses, which must be sorted. Members that stay keep their state.
     pub fn set_listed(&mut self, listed: &[SocketAddr], now_ms: u64) {
+        debug_assert!(listed.is_sorted());
         self.discovery.find_own_among(listed, now_ms);
 
         let omits_us = self.discovery.omits_us();
         for member in &mut self.members {
-            let was_listed = member.is_listed;
-            member.is_listed = listed.binary_search(&member.address).is_ok();
-
-            // The pod's clock and tombstone TTL count from now on, and only a call brings them.
-            if !was_listed && member.is_listed {
-                member.want(Priority::Spare);
-            }
-            if !was_listed || member.is_listed {
+            let is_dropped = member.is_listed() && listed.binary_search(&member.address).is_err();
+            if !is_dropped {
                 continue;
             }
+            member.record_dropped_from_dns();
 
             // An answer that omits us is too old to show that a pod has left.
             self.has_missed_pod |= member.is_missed() && !omits_us;
@@ -201,15 +193,14 @@ impl Members {
             // that such an answer may have dropped become unlisted peers, and stay if they respond.
             let is_new =
                 self.discovery.may_lag() && now_ms < member.added_ms + self.discovery.lag_ms();
-            let has_run_beside_us = member.is_alive() || member.was_listed_beside_us;
             let may_be_there = if omits_us {
                 member.is_alive()
             } else {
-                is_new && has_run_beside_us && !member.seems_gone()
+                is_new && member.has_run_beside_us() && !member.seems_gone()
             };
             if may_be_there {
                 self.unlisted_peers.note_met(member.address, now_ms);
-            } else if member.process.as_ref().is_some_and(|process| process.is_draining) {
+            } else if member.process().is_some_and(|process| process.is_draining) {
                 // As an unlisted member, the pod would be taken for a guest and named to others.
                 self.unlisted_peers.forget(member.address);
             }
@@ -220,10 +211,13 @@ impl Members {
 
         for &address in listed {
             self.add(Member::new(address, true, now_ms));
-            self.update(address, |member| member.was_listed_beside_us |= !omits_us);
+            self.update(address, |member| member.record_listed(omits_us));
         }
         self.replace_unlisted(now_ms);
         self.note_change(TableChange::Tree);
+
+        debug_assert!(self.members.is_sorted_by(|a, b| a.address < b.address), "one row each");
+        debug_assert!(!self.members.iter().any(|member| self.discovery.is_own(member.address)));
     }
 
     /// Makes members of the unlisted peers that are needed now, and drops the others.
@@ -239,8 +233,8 @@ impl Members {
             self.unlisted_peers.contact_candidates();
         }
 
-        // The answers for the two Services are cached separately, so the second may list a serving
-        // pod that the first does not.
+        // The answers for the two Services are cached separately, so the ready Service may list a
+        // serving pod that `SERVICE_DNS_NAME` lacks.
         let mut contacted: Vec<SocketAddr> = self.unlisted_peers.contacted(now_ms).collect();
         if !self.discovery.is_ready_name_silent() {
             contacted.extend(self.discovery.ready_addresses());
@@ -250,10 +244,10 @@ impl Members {
         for &address in &contacted {
             // Call it soon, since the unlisted peer may expire before a round picks it.
             let mut member = Member::new(address, false, now_ms);
-            member.want(Priority::Soon);
+            member.plan.want(Priority::Soon);
             self.add(member);
         }
-        self.retain(|member| member.is_listed || contacted.contains(&member.address));
+        self.retain(|member| member.is_listed() || contacted.contains(&member.address));
     }
 
     /// Adds a member, unless its address is known already or is our own.
@@ -263,7 +257,9 @@ impl Members {
             return;
         }
 
-        member.is_said_to_drain = self.departures.has_drained(member.address, member.added_ms);
+        if self.departures.has_drained(member.address, member.added_ms) {
+            member.record_reported_drain();
+        }
 
         let is_first = self.members.is_empty();
         self.note_change(if is_first {
@@ -311,17 +307,14 @@ impl Members {
         }
 
         // Only one call to a member is open at a time, so this call is the member's latest.
-        let called = contacted.and_then(|address| self.get(address));
-        let call = called.map_or(0, |member| member.asked.call);
+        let latest_call = |address| self.get(address).map_or(0, |member| member.plan.asked().call);
+        let call = contacted.map(latest_call);
 
         // A pod with both IPv4 and IPv6 has two rows.
         for member in self.members.iter_mut().filter(|member| member.node() == Some(node)) {
-            let Some(process) = &mut member.process else { continue };
-            process.record_exchange(summary, now_ms);
-            if contacted.is_some() {
-                process.record_response(call, summary, now_ms);
-            }
+            member.record_exchange(call, summary, now_ms);
 
+            let Some(process) = member.process() else { continue };
             if process.is_draining {
                 self.departures.note_drained(member.address, 0, now_ms);
             }
@@ -333,27 +326,17 @@ impl Members {
 
     /// Records which process is at this address.
     fn record_responder(&mut self, address: SocketAddr, node: u32) {
-        // Reaching the same process on a pooled connection says nothing about a load balancer.
         let is_connection_new = !self.may_reuse_connection(address);
         let Ok(index) = search(&self.members, address) else { return };
 
         let is_elsewhere = |other: &&Member| other.address != address && other.node() == Some(node);
-        let twin = self.members.iter().find(is_elsewhere).and_then(|twin| twin.process.clone());
+        let twin = self.members.iter().find(is_elsewhere).and_then(Member::process).cloned();
         if twin.is_some() && !self.members[index].is_alive() {
-            // The tree holds each process once.
+            // The tree must drop one of the two addresses, or the process would get pushes twice.
             self.note_change(TableChange::Tree);
         }
 
-        let member = &mut self.members[index];
-        let previous = member.node();
-        if previous.is_some_and(|previous| previous != node) {
-            member.balancing.record_other_process();
-        } else if is_connection_new {
-            member.balancing.record_same_process();
-        }
-        if previous != Some(node) {
-            member.process = twin.or_else(|| Some(Box::new(Process::new(node))));
-        }
+        self.members[index].record_responder(node, twin, is_connection_new);
     }
 
     fn record_response(&mut self, address: SocketAddr, node: u32, summary: &Summary, now_ms: u64) {
@@ -371,9 +354,9 @@ impl Members {
         }
 
         // The exchanges of a join have to share a connection, and each probe opens a new one.
-        let join = self.join;
-        if self.get(address).is_some_and(|member| !self.needs_probe(member)) {
-            self.update(address, |member| join.record_response(member, summary));
+        let probed = self.get(address).filter(|member| !self.needs_probe(member));
+        if probed.is_some_and(|member| self.join.counts_response(member, summary)) {
+            self.update(address, |member| member.join.record_exchange());
         }
     }
 
@@ -383,9 +366,11 @@ impl Members {
 
         // An unlisted peer is no longer called once it is dead. One failure is enough for a mere
         // caller, whose address may belong to a proxy. One lost packet must not undo a join.
-        let is_mere_caller =
-            |pod: &Member| pod.process.is_none() && pod.joined_ms.is_none() && !pod.is_named;
-        if self.get(address).is_some_and(|member| is_mere_caller(member) || member.is_dead()) {
+        let is_mere_caller = |pod: &Member| {
+            pod.process().is_none() && pod.join.joined_ms().is_none() && !pod.join.is_named()
+        };
+        if self.get(address).is_some_and(|member| is_mere_caller(member) || member.health.is_dead())
+        {
             self.unlisted_peers.mark_silent(address, now_ms);
         }
     }
@@ -399,17 +384,18 @@ impl Members {
     /// their protocols or keys differ.
     pub fn record_mutual_refusal(&mut self, matches: impl Fn(&SocketAddr) -> bool, now_ms: u64) {
         for member in self.members.iter_mut().filter(|member| matches(&member.address)) {
-            member.refused_at_ms = Some(now_ms);
+            member.health.record_refusal(now_ms);
         }
     }
 
-    /// Records that a peer closed our connection without a reply. A node that is not ready refuses
-    /// callers in this way, so an earlier refusal counts as repeated.
+    /// Records that a peer closed our connection without a reply.
     pub fn record_hang_up(&mut self, address: SocketAddr, now_ms: u64) {
-        self.update(address, |member| {
-            member.has_hung_up = true;
-            member.refused_at_ms = member.refused_at_ms.and(Some(now_ms));
-        });
+        self.update(address, |member| member.health.record_hang_up(now_ms));
+    }
+
+    /// Records that the new pod at this address has the map, or is degraded.
+    pub(crate) fn record_caught_up(&mut self, address: SocketAddr) {
+        self.update(address, |member| member.join.record_caught_up());
     }
 
     /// Records that the peer of a successful exchange has called us from this address. Returns
@@ -427,11 +413,7 @@ impl Members {
         let has_joined = earlier.is_some_and(|pod| pod.has_joined);
 
         self.note_heard(address, summary, now_ms);
-        self.update(address, |member| {
-            member.back_off.reset();
-            // A pod that has restarted at its address has not drained.
-            member.process.take_if(|old| old.is_draining && old.node != node);
-        });
+        self.update(address, |member| member.record_caller(node));
 
         let is_leaving_pod = summary.peer_is_draining && has_joined;
         if is_leaving_pod && self.can_do_without(address) {
@@ -449,7 +431,7 @@ impl Members {
         }
 
         let is_usual = match self.get(address) {
-            Some(member) => member.is_listed && member.staying_process().is_some(),
+            Some(member) => member.is_listed() && member.staying_process().is_some(),
             // A guest, or a pod behind NAT, calls again and again without ever being called back.
             None => {
                 let is_either_draining = self.is_draining || summary.peer_is_draining;
@@ -459,8 +441,9 @@ impl Members {
         !summary.is_complete() || !is_usual
     }
 
-    /// Whether nothing but its join could be a reason to call the pod at this address. A node that
-    /// starts or drains needs every pod, for the map or for the addresses of further pods.
+    /// Whether this node may stop calling the pod at this address, which it knows at most from the
+    /// pod's join. A node that starts or drains needs every pod, for the map or for the addresses
+    /// of further pods.
     fn can_do_without(&self, address: SocketAddr) -> bool {
         let is_serving = self.has_joined() && !self.is_draining;
         is_serving && (self.has_only_joined(address) || self.get(address).is_none())
@@ -476,10 +459,7 @@ impl Members {
 
     /// Records a sign of life from this address, and whether the pod there is draining.
     fn note_heard(&mut self, address: SocketAddr, summary: &Summary, now_ms: u64) {
-        self.update(address, |member| {
-            member.heard_ms = now_ms;
-            member.is_said_to_drain = summary.peer_is_draining;
-        });
+        self.update(address, |member| member.record_heard(summary, now_ms));
 
         if summary.peer_is_draining {
             self.departures.note_drained(address, 0, now_ms);
@@ -492,13 +472,13 @@ impl Members {
     pub(super) fn record_reported_drain(&mut self, address: SocketAddr, ago_ms: u64, now_ms: u64) {
         // If a pod has responded or joined at this address since then, that pod is a new one.
         let heard_ms = self.get(address).and_then(|member| {
-            member.process.as_ref().map(|process| process.responded_ms).or(member.joined_ms)
+            member.process().map(|process| process.responded_ms).or(member.join.joined_ms())
         });
         if heard_ms.is_some_and(|heard_ms| heard_ms.saturating_add(ago_ms) > now_ms) {
             return;
         }
 
-        self.update(address, |member| member.is_said_to_drain = true);
+        self.update(address, Member::record_reported_drain);
         self.departures.note_drained(address, ago_ms, now_ms);
     }
 
@@ -516,31 +496,80 @@ impl Members {
         }
     }
 
-    pub(crate) fn end_back_offs(&mut self, now_ms: u64) {
-        for member in &mut self.members {
-            member.back_off.retry_at(now_ms);
-        }
-    }
-
-    /// Notes that this node has begun to drain. Peers must then confirm our writes anew, since this
-    /// is the last chance to notice that a peer which held them has died.
+    /// Notes that this node has begun to drain.
     pub fn drain(&mut self) {
         self.is_draining = true;
-        for process in self.processes_mut() {
-            process.confirmed_revision = 0;
-            process.filled_revision = 0;
-        }
-
-        // A failing or slow peer may be back, and has to hear that this node is leaving.
-        for member in self.members.iter_mut().filter(|member| !member.is_draining()) {
-            member.back_off.reset();
-            member.is_slow = false;
-        }
+        self.members.iter_mut().for_each(Member::record_own_drain);
         self.note_change(TableChange::Tree);
     }
+}
 
-    fn processes_mut(&mut self) -> impl Iterator<Item = &mut Process> {
-        self.members.iter_mut().filter_map(|member| member.process.as_deref_mut())
+// The parts of a row that the scheduler decides.
+impl Members {
+    /// When to call the member at this address, if there is one.
+    pub(crate) fn plan(&mut self, address: SocketAddr) -> Option<&mut CallPlan> {
+        let index = search(&self.members, address).ok()?;
+        Some(&mut self.members[index].plan)
+    }
+
+    /// See [`CallPlan::want`].
+    pub(crate) fn want(&mut self, address: SocketAddr, priority: Priority) -> bool {
+        self.plan(address).is_some_and(|plan| plan.want(priority))
+    }
+
+    pub(crate) fn end_back_offs(&mut self, now_ms: u64) {
+        for member in &mut self.members {
+            member.plan.retry_at(now_ms);
+        }
+    }
+
+    /// Numbers a call that asks about this revision. Returns the want that the call satisfies.
+    pub(crate) fn begin_call(&mut self, address: SocketAddr, revision: u64) -> Option<Priority> {
+        let asked = SyncPoint { call: self.next_call, revision };
+        self.next_call += 1;
+        self.plan(address)?.record_begun(asked)
+    }
+
+    /// The number that our next call gets: see [`SyncPoint`].
+    pub(crate) fn next_call(&self) -> u64 {
+        self.next_call
+    }
+
+    /// Records how long a successful call took.
+    pub(crate) fn record_duration(&mut self, address: SocketAddr, duration_ms: u64) {
+        self.update(address, |member| member.record_duration(duration_ms));
+    }
+
+    /// Changes the part that the member at this address has in the tree, if there is such a member.
+    pub(crate) fn update_tree_role<T>(
+        &mut self,
+        address: SocketAddr,
+        change: impl FnOnce(&mut TreeRole) -> T,
+    ) -> Option<T> {
+        self.update(address, |member| change(&mut member.tree))
+    }
+}
+
+// The group as a whole.
+impl Members {
+    /// Whether a pod that was listed beside this one has left DNS before we had its keys.
+    pub(crate) fn has_missed_pod(&self) -> bool {
+        self.has_missed_pod
+    }
+
+    /// When a member with the map first answered a call of ours.
+    pub(crate) fn admitted_ms(&self) -> Option<u64> {
+        self.admitted_ms
+    }
+
+    /// When a peer last called us.
+    pub(crate) fn called_ms(&self) -> Option<u64> {
+        self.called_ms
+    }
+
+    /// See [`TombstoneTtls::poll_ttl_source`].
+    pub(crate) fn poll_ttl_source(&mut self, own_ttl_ms: u64, now_ms: u64) -> Option<TtlSource> {
+        self.tombstone_ttls.poll_ttl_source(&self.members, &self.departures, own_ttl_ms, now_ms)
     }
 }
 
@@ -574,28 +603,28 @@ impl Members {
     pub fn introductions(&self, now_ms: u64) -> impl Iterator<Item = SocketAddr> + '_ {
         // A join waits for each named address, so an untried one from a DNS cache is not named.
         // An unlisted peer that says `draining` may be a guest, whose writes our successor needs.
-        let is_there = |member: &&Member| match member.joined_ms {
+        let is_there = |member: &&Member| match member.join.joined_ms() {
             Some(_) => !member.is_unavailable(),
-            None if member.is_listed => member.staying_process().is_some(),
+            None if member.is_listed() => member.staying_process().is_some(),
             None => member.is_alive(),
         };
 
         // A new pod that DNS still omits after its lag may be of another group. Each pod that is
         // told of it would keep the two groups mixed for another minute.
         let is_stranger = move |member: &Member| {
-            let met_ms = member.joined_ms.unwrap_or(member.added_ms);
+            let met_ms = member.join.joined_ms().unwrap_or(member.added_ms);
             now_ms >= met_ms + self.discovery.lag_ms() && self.has_only_joined(member.address)
         };
 
-        let unlisted = self.members.iter().filter(move |pod| !pod.is_listed && !is_stranger(pod));
+        let unlisted = self.members.iter().filter(move |pod| !pod.is_listed() && !is_stranger(pod));
         unlisted.chain(self.listed()).filter(is_there).map(|member| member.address)
     }
 
     /// A new pod that has called us, while DNS does not list that pod and may only be late.
     pub fn unlisted_newcomer(&self, now_ms: u64) -> Option<SocketAddr> {
         let is_recent = |joined_ms| now_ms < joined_ms + self.discovery.lag_ms();
-        let mut unlisted = self.members.iter().filter(|pod| !pod.is_listed && !pod.is_draining());
-        Some(unlisted.find(|pod| pod.joined_ms.is_some_and(is_recent))?.address)
+        let mut unlisted = self.members.iter().filter(|pod| !pod.is_listed() && !pod.is_draining());
+        Some(unlisted.find(|pod| pod.join.joined_ms().is_some_and(is_recent))?.address)
     }
 
     /// Notes an address that a member has named to us.
@@ -604,14 +633,15 @@ impl Members {
             self.unlisted_peers.note_named(address, now_ms);
         }
 
-        // A pod that starts after our join calls us in its own. Names from before our join count,
-        // since the pod that has given us the map may exit before we can ask again.
+        // After our join we need not call a named pod, since that pod calls us in its own join.
+        // Addresses that are named before our join begins are called too: the pod that has given us
+        // the map may exit before we can ask it again.
         if self.has_joined() {
             return;
         }
 
         // A listed pod is admitted too, since an older DNS answer may drop it before our call.
-        if self.get(address).is_none_or(|pod| !pod.is_alive() && !pod.is_named) {
+        if self.get(address).is_none_or(|pod| !pod.is_alive() && !pod.join.is_named()) {
             self.unlisted_peers.admit(address, now_ms);
             self.replace_unlisted(now_ms);
             self.update(address, Member::record_named);
@@ -621,6 +651,11 @@ impl Members {
     /// Whether this node's own join is over, or is not needed.
     pub fn has_joined(&self) -> bool {
         self.join == Join::Over
+    }
+
+    /// See [`Join::awaits`].
+    pub(crate) fn join_awaits(&self, member: &Member) -> bool {
+        self.join.awaits(member)
     }
 
     /// See [`Join::advance`].
@@ -648,7 +683,7 @@ impl Members {
     /// the peer's release, which a peer tells only once.
     pub fn may_reuse_connection(&self, address: SocketAddr) -> bool {
         let Some(member) = self.get(address) else { return true };
-        member.process.is_some() && !member.is_load_balanced() && !self.needs_probe(member)
+        member.process().is_some() && !member.is_load_balanced() && !self.needs_probe(member)
     }
 
     /// Whether it takes more connections to tell if this member's address is load-balanced.
@@ -659,7 +694,7 @@ impl Members {
 
     fn may_be_cluster_ip(&self, member: &Member) -> bool {
         // A Service with a cluster IP never resolves to our own address.
-        if !member.is_listed || self.discovery.lists_us() {
+        if !member.is_listed() || self.discovery.lists_us() {
             return false;
         }
         if self.listed().nth(MAX_CLUSTER_IPS).is_some() {
@@ -693,11 +728,11 @@ impl Members {
 impl Members {
     /// What the process at this address is known to have.
     pub fn known(&self, address: SocketAddr) -> KnownToHave {
-        let process = self.get(address).and_then(|member| member.process.as_deref());
+        let process = self.get(address).and_then(Member::process);
         process.map(Process::known).unwrap_or_default()
     }
 
-    /// Whether the member has drained. If the report of its drain has expired, and the second
+    /// Whether the member has drained. If the report of its drain has expired, and the ready
     /// Service still lists the suspect member, then a new pod has taken over the address.
     pub(crate) fn has_left(&self, member: &Member, now_ms: u64) -> bool {
         if !member.is_draining() {
@@ -713,7 +748,7 @@ impl Members {
         // Without `READY_DNS_NAME`, or without a current answer, every listed member may be
         // serving.
         let is_listed_as_ready = self.discovery.lists_as_ready(member.address);
-        let is_possibly_ready = member.is_listed && !self.discovery.is_ready_list_current(now_ms);
+        let is_possibly_ready = member.is_listed() && !self.discovery.is_ready_list_current(now_ms);
 
         (is_listed_as_ready || is_possibly_ready) && !self.has_left(member, now_ms)
     }
@@ -721,7 +756,7 @@ impl Members {
     /// Whether the member has responded since the latest new process first responded. That new
     /// process may have replaced a member that was killed, so earlier responses may be out of date.
     pub(crate) fn is_still_there(&self, member: &Member) -> bool {
-        member.has_responded_since(self.newcomer_response)
+        member.health.has_responded_since(self.newcomer_response)
     }
 
     /// The addresses that keep this node from resting: those that are untried, failing or draining,
@@ -738,7 +773,7 @@ impl Members {
 
     fn is_settled(&self, member: &Member) -> bool {
         member.is_alive()
-            && member.process.as_ref().is_none_or(|process| process.is_settled(self.revision))
+            && member.process().is_none_or(|process| process.is_settled(self.revision))
     }
 }
 

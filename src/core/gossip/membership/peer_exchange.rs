@@ -20,11 +20,11 @@ pub(crate) fn complete_params(
     let trust = members.trust_in(peer, now_ms);
     let is_new = trust == ResponderTrust::TrustedAndAskedForAddresses;
 
-    // A new pod asks even about those that it has yet to call, since the peers that know of their
-    // leaving may be the next to go.
-    let is_unanswering = |member: &&Member| member.is_failing() || member.is_slow;
+    // We ask whether the members that do not answer have drained. A new pod also asks about members
+    // that it has yet to call, since the peers that know of those drains may exit soon.
+    let is_unanswering = |member: &&Member| member.is_failing() || member.tree.is_slow();
     let is_untried =
-        |member: &&Member| is_new && member.process.is_none() && !is_unanswering(member);
+        |member: &&Member| is_new && member.process().is_none() && !is_unanswering(member);
     let all = members.all().iter();
     let unheard = all.clone().filter(is_unanswering).chain(all.filter(is_untried));
 
@@ -37,7 +37,7 @@ pub(crate) fn complete_params(
     let addresses = unexplained.map(|member| member.address).chain(silent_ttl_sources);
     let nameable = addresses.filter(|&address| address != peer && address.port() == peer.port());
 
-    let process = members.get(peer).and_then(|member| member.process.as_deref());
+    let process = members.get(peer).and_then(Member::process);
     let mut other_pods = members.listed().filter(|pod| pod.address != peer);
     ExchangeParams {
         trust,

@@ -17,6 +17,7 @@ const COUNTS_FOR_MS: u64 = 3_600_000;
 const MAX_PODS: usize = 1024;
 
 /// The TTLs that responders have stated.
+#[derive(Default)]
 pub(crate) struct TombstoneTtls {
     /// The latest answer comes last. A pod's TTL is left out if it can make no difference.
     stated: Vec<Stated>,
@@ -32,10 +33,6 @@ struct Stated {
 }
 
 impl TombstoneTtls {
-    pub fn new() -> Self {
-        Self { stated: Vec::new(), is_guest: false }
-    }
-
     /// Records the TTL of the pod that has answered our call to this address.
     pub fn record(&mut self, address: SocketAddr, summary: &Summary, own_ttl_ms: u64, now_ms: u64) {
         let Some(ttl_ms) = summary.peer_tombstone_ttl_ms else { return };
@@ -61,22 +58,20 @@ impl TombstoneTtls {
     pub fn undrained(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.stated.iter().filter(|stated| !stated.has_drained).map(|stated| stated.address)
     }
-}
 
-impl TombstoneTtls {
     /// Forgets the TTLs that no longer count. Returns the pod whose TTL applies, unless ours does.
-    pub fn poll_ttl_source(
+    pub(super) fn poll_ttl_source(
         &mut self,
         members: &[Member],
         departures: &Departures,
         own_ttl_ms: u64,
         now_ms: u64,
     ) -> Option<TtlSource> {
-        // A listed pod that has never answered may be as old as the pods that have drained. Their
-        // TTL stands in for its own, or a roll-out during its absence would bring deleted keys
-        // back.
+        // A listed pod that has never answered may be as old as the pods that have drained. So it
+        // is assumed to have their TTL. Otherwise a roll-out that shortens the TTL while that pod
+        // is away would bring deleted keys back.
         let is_unknown =
-            |pod: &&Member| pod.is_listed && pod.process.is_none() && !pod.is_draining();
+            |pod: &&Member| pod.is_listed() && pod.process().is_none() && !pod.is_draining();
         let unknown_pod = members.iter().find(is_unknown).map(|pod| pod.address);
 
         self.stated.retain_mut(|stated| {

@@ -91,7 +91,7 @@ fn next_report(member: &Member, earlier: Option<Reported>) -> Option<(Reported, 
             Some(FailingAfterJoining) => Some((Responding, Transition::Back)),
             None | Some(FailingFromTheStart) => Some((Responding, Transition::Joined)),
         }
-    } else if member.keeps_failing() {
+    } else if member.health.keeps_failing() {
         match earlier {
             None => Some((FailingFromTheStart, Transition::Failing)),
             Some(Responding) => Some((FailingAfterJoining, Transition::Failing)),

@@ -106,7 +106,7 @@ impl UnlistedPeers {
         self.unlisted.retain(|unlisted_peer| unlisted_peer.address != address);
     }
 
-    /// Makes an address a peer for the rest of its time, unless our calls to it have failed.
+    /// Makes an address a peer until its record expires, unless our calls to it have failed.
     pub fn admit(&mut self, address: SocketAddr, now_ms: u64) {
         let unlisted_peer = self.note(address, now_ms);
         if unlisted_peer.standing == Standing::Candidate {
@@ -114,7 +114,7 @@ impl UnlistedPeers {
         }
     }
 
-    /// Whether nothing but a join speaks for this address.
+    /// Whether we call this address only because of a join.
     pub fn has_only_joined(&self, address: SocketAddr) -> bool {
         self.unlisted.iter().any(|pod| pod.address == address && pod.standing == Standing::Joined)
     }

@@ -39,6 +39,7 @@ const LAST_DURATION_FACTOR: u64 = 3;
 const MAX_TIMEOUT_MS: u64 = 2_000;
 
 /// All open exchanges, at most one for each peer.
+#[derive(Default)]
 pub(super) struct OpenCalls {
     open: Vec<OpenCall>,
     /// How long the last successful exchange took, with any peer.
@@ -47,7 +48,7 @@ pub(super) struct OpenCalls {
 
 /// One open exchange.
 pub(super) struct OpenCall {
-    peer: SocketAddr,
+    pub peer: SocketAddr,
     pub purpose: Purpose,
     /// The priority with which a call to this particular peer was wanted when the exchange began.
     pub wanted: Option<Priority>,
@@ -60,21 +61,21 @@ pub(super) struct OpenCall {
 /// What was known of a peer when a call to it began.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Prospect {
-    /// It has responded, is a new pod that has called us, or was named to us for our join.
+    /// The peer has responded, is a new pod that has called us, or was named to us for our join.
     Answers,
     Untried,
-    /// It has failed or drained.
+    /// The peer has failed or drained.
     Unavailable,
 }
 
 impl Prospect {
     fn of(member: &Member) -> Self {
         // Until a named address has been called, all else that is known may be about a former pod.
-        if member.is_named && member.asked.call == 0 {
+        if member.join.is_named() && member.plan.awaits_first_call() {
             Self::Answers
         } else if member.is_unavailable() {
             Self::Unavailable
-        } else if member.is_alive() || member.joined_ms.is_some() {
+        } else if member.is_alive() || member.join.joined_ms().is_some() {
             Self::Answers
         } else {
             Self::Untried
@@ -91,15 +92,14 @@ pub(super) enum Purpose {
 }
 
 impl OpenCalls {
-    pub fn new() -> Self {
-        Self { open: Vec::new(), last_duration_ms: 0 }
-    }
-
     pub fn begin(&mut self, member: &Member, purpose: Purpose, now_ms: u64) {
+        debug_assert!(self.open.len() < MAX_OPENED);
+        debug_assert!(self.open.iter().all(|call| call.peer != member.address), "one call each");
+
         self.open.push(OpenCall {
             peer: member.address,
             purpose,
-            wanted: member.wanted,
+            wanted: member.plan.wanted(),
             began_ms: now_ms,
             slow_at_ms: now_ms + self.timeout_ms(member),
             is_slow: false,
@@ -120,7 +120,8 @@ impl OpenCalls {
     /// How long this member may take to answer before it counts as slow. For a member that has
     /// never responded, the last successful exchange with any peer is the estimate.
     pub fn timeout_ms(&self, member: &Member) -> u64 {
-        let usual_ms = member.last_call_ms().unwrap_or(self.last_duration_ms);
+        let last_call_ms = member.process().and_then(|process| process.last_call_ms);
+        let usual_ms = last_call_ms.unwrap_or(self.last_duration_ms);
         (LAST_DURATION_FACTOR * usual_ms).clamp(MIN_TIMEOUT_MS, MAX_TIMEOUT_MS)
     }
 

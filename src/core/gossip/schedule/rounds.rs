@@ -121,6 +121,8 @@ impl Rounds {
 
     fn begin(&mut self, members: &Members, now_ms: u64) {
         let next_in_ms = self.plan(members, now_ms);
+        debug_assert!(self.interval_ms >= self.base_interval_ms, "a rest only slows the rounds");
+
         self.due_ms = now_ms + next_in_ms;
         self.tries_left = MAX_TRIES;
     }
@@ -134,8 +136,8 @@ impl Rounds {
     /// Takes the next free peer from the cycle. If no peer is free, the round ends.
     fn use_try(&mut self, members: &Members, calls: &OpenCalls, now_ms: u64) -> Option<SocketAddr> {
         // After any write, a peer whose entries do not fit here is compared key by key, and in
-        // vain. So the node goes on resting toward that peer. With the whole interval as the pause,
-        // jitter would skip rounds at rest.
+        // vain. So that peer is always called about as rarely as at rest. The pause is only half of
+        // the resting interval, or a round that jitter has brought forward would skip the peer.
         let pause_ms = self.max_interval_ms(members) / 2;
 
         let is_free = |peer: &SocketAddr| {
@@ -143,7 +145,7 @@ impl Rounds {
                 let excess = member.process_with_excess();
                 let rests_until_ms = excess.map_or(0, |process| process.responded_ms + pause_ms);
 
-                now_ms >= member.back_off.until_ms().max(rests_until_ms)
+                now_ms >= member.plan.back_off().until_ms().max(rests_until_ms)
                     && calls.has_room_for(member, Purpose::Round)
             })
         };
@@ -183,7 +185,7 @@ impl Rounds {
 
         // A node that nobody calls learns of writes only through its own rounds.
         let longest_gap_ms = 3 * max_interval_ms / 2;
-        let is_called = members.called_ms.is_some_and(|ms| now_ms < ms + longest_gap_ms);
+        let is_called = members.called_ms().is_some_and(|ms| now_ms < ms + longest_gap_ms);
         let gets_pushes = is_called && group::why_incomplete(members).is_none();
         let unsettled: Vec<SocketAddr> = members.unsettled().collect();
         if members.all().is_empty() || (gets_pushes && unsettled.is_empty()) {

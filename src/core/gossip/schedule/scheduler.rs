@@ -16,7 +16,7 @@ use super::events::{Event, Outcome};
 use super::rounds::Rounds;
 use crate::core::exchange::{ExchangeKind, PushAgreement};
 use crate::core::gossip::membership::{
-    Failure, LOOK_UP_EVERY_MS, Member, Members, Priority, SyncPoint, TableChange,
+    Failure, LOOK_UP_EVERY_MS, Member, Members, Priority, SyncPoint, TableChange, TreeRole,
 };
 use crate::core::push::{Delivery, Outbox, branches};
 use fastrand::Rng;
@@ -35,10 +35,6 @@ const NEW_BACK_OFF_MS: u64 = 150;
 
 /// The pause after a call to a peer that was too busy for an exchange.
 const BUSY_BACK_OFF_MS: u64 = 20;
-
-/// How many incomplete exchanges that moved nothing are repeated. A peer that always claims to
-/// have more must not keep us busy.
-const MAX_FUTILE_CALLS: u8 = 32;
 
 /// While somebody waits, all members are asked again this often. That repeats calls which have not
 /// helped, and notices members that have died since they answered.
@@ -82,7 +78,7 @@ impl Scheduler {
     pub fn new(interval_ms: u64, now_ms: u64, mut rng: Rng) -> Self {
         Self {
             rounds: Rounds::new(interval_ms, now_ms, rng.fork()),
-            calls: OpenCalls::new(),
+            calls: OpenCalls::default(),
             wanted_of_all: WantedOfAll::default(),
             announce_until_ms: 0,
             spare_tokens: TokenBucket::new(SPARE_BURST, SPARE_EVERY_MS, now_ms),
@@ -153,7 +149,7 @@ impl Scheduler {
         rebuild_tree(members, outbox);
         if change >= TableChange::Addresses {
             self.rounds.end_rest(now_ms);
-            self.wanted_of_all.start_over(members.next_call);
+            self.wanted_of_all.start_over(members.next_call());
         }
         if change == TableChange::FirstAddresses {
             self.rounds.begin_no_later_than(now_ms);
@@ -163,7 +159,7 @@ impl Scheduler {
 
     fn notice_slow_peers(&mut self, members: &mut Members, outbox: &Outbox, now_ms: u64) {
         while let Some(peer) = self.calls.mark_next_slow(now_ms) {
-            members.update(peer, |member| member.is_slow = true);
+            members.update_tree_role(peer, TreeRole::record_overdue);
         }
 
         let overdue: Vec<_> =
@@ -171,10 +167,8 @@ impl Scheduler {
         for (peer, _) in overdue {
             // An exchange has timeouts, and falls back to small packets. So it shows whether the
             // peer is dead, slow, or behind a path that drops large packets.
-            members.update(peer, |member| {
-                member.is_slow = true;
-                member.want(Priority::Soon);
-            });
+            members.update_tree_role(peer, TreeRole::record_overdue);
+            members.want(peer, Priority::Soon);
         }
     }
 
@@ -186,7 +180,7 @@ impl Scheduler {
         outbox: &'a Outbox,
     ) -> impl Iterator<Item = (SocketAddr, u64)> + 'a {
         outbox.unanswered().filter_map(|(peer, since_ms)| {
-            let member = members.get(peer).filter(|member| !member.is_slow)?;
+            let member = members.get(peer).filter(|member| !member.tree.is_slow())?;
             Some((peer, since_ms + self.calls.timeout_ms(member)))
         })
     }
@@ -200,11 +194,11 @@ impl Scheduler {
         now_ms: u64,
     ) {
         if waiting != Waiting::Nobody {
-            // Asking everyone takes a current list of peers.
+            // To ask all peers, the node needs a current list of them.
             members.discovery.hurry_once(now_ms);
         }
 
-        let asks_anew = self.wanted_of_all.follow(waiting, sync_point, members.next_call, now_ms);
+        let asks_anew = self.wanted_of_all.follow(waiting, sync_point, members.next_call(), now_ms);
         if asks_anew && waiting == Waiting::LastChance {
             members.end_back_offs(now_ms);
         }
@@ -240,16 +234,16 @@ impl Scheduler {
         // since that process may have replaced the member.
         let is_outdated = member.is_alive() && !members.is_still_there(member);
         let is_awaited = self.wanted_of_all.waiting != Waiting::Nobody
-            && (is_outdated || self.wanted_of_all.is_beyond(member.asked));
-        let is_unannounced = now_ms < self.announce_until_ms && member.asked.call == 0;
-        // A futile call is repeated only at the rate of the spare ones.
-        let is_untold = members.join.awaits(member) && member.futile_calls == 0;
+            && (is_outdated || self.wanted_of_all.is_beyond(member.plan.asked()));
+        let is_unannounced = now_ms < self.announce_until_ms && member.plan.awaits_first_call();
+        // If a call of the join has moved no record, only the rate-limited retry repeats it.
+        let is_untold = members.join_awaits(member) && !member.plan.was_futile();
 
         let join =
             is_untold.then_some(if member.is_alive() { Priority::Join } else { Priority::Soon });
         let awaited = is_awaited.then_some(Priority::Soon);
         let announcement = is_unannounced.then_some(Priority::Spare);
-        member.wanted.max(join).max(awaited).max(announcement)
+        member.plan.wanted().max(join).max(awaited).max(announcement)
     }
 
     /// The member to call now. If there is none, the error says when a back-off or the rate limit
@@ -272,7 +266,7 @@ impl Scheduler {
             }
 
             let limited_until_ms = if priority == Priority::Spare { token_at_ms } else { now_ms };
-            let due_ms = member.back_off.until_ms().max(limited_until_ms);
+            let due_ms = member.plan.back_off().until_ms().max(limited_until_ms);
             free_at_ms = free_at_ms.min(due_ms);
             (now_ms >= due_ms).then_some((member, priority))
         });
@@ -281,7 +275,7 @@ impl Scheduler {
         let first = due.min_by_key(|&(member, priority)| {
             let place = match priority {
                 Priority::Push => outbox.place(member.address),
-                _ => self.wanted_of_all.place(member.asked),
+                _ => self.wanted_of_all.place(member.plan.asked()),
             };
             (member.is_suspect(), Reverse(priority), place, !member.is_alive())
         });
@@ -299,18 +293,13 @@ impl Scheduler {
         if purpose == Purpose::Wanted(Priority::Spare) {
             self.spare_tokens.take();
         }
-        let asked =
-            SyncPoint { call: members.next_call, revision: self.wanted_of_all.sync_point.revision };
-        members.next_call += 1;
-
-        let wanted = members.update(peer, |member| {
+        if let Some(member) = members.get(peer) {
             self.calls.begin(member, purpose, now_ms);
-            member.asked = asked;
-            member.wanted.take()
-        });
+        }
+        let wanted = members.begin_call(peer, self.wanted_of_all.sync_point.revision);
 
         let height = outbox.note_exchange_begun(peer);
-        let delivers = height > 0 || wanted.flatten() >= Some(Priority::Soon);
+        let delivers = height > 0 || wanted >= Some(Priority::Soon);
         let kind = if delivers { ExchangeKind::Push { height } } else { ExchangeKind::AntiEntropy };
         Action::Exchange { peer, kind }
     }
@@ -339,8 +328,9 @@ impl Scheduler {
     ) {
         let call = self.calls.end(peer);
         let outcome = result.unwrap_or_else(|failure| {
-            // A call that began before a new pod took over the address is only repeated.
-            if call.is_some() && members.get(peer).is_some_and(|pod| pod.asked.call == 0) {
+            // If a new pod has taken over the address during the call, the failure says nothing
+            // about that pod. The call is repeated, as after a busy peer.
+            if call.is_some() && members.get(peer).is_some_and(|pod| pod.plan.awaits_first_call()) {
                 return Outcome::Busy;
             }
 
@@ -359,50 +349,42 @@ impl Scheduler {
         let duration_ms = now_ms.saturating_sub(call.began_ms);
         if outcome.is_success() {
             self.calls.record_duration(duration_ms);
-            members.update(peer, |member| member.record_duration(duration_ms));
+            members.record_duration(peer, duration_ms);
         }
         if outcome.is_success() && call.purpose == Purpose::Round {
             self.rounds.note_success();
         }
 
-        members.update(peer, |member| self.want_remainder(member, outcome, &call, now_ms));
+        self.plan_retry(&call, outcome, members, now_ms);
         if outcome.is_success() && members.get(peer).is_some_and(|row| members.needs_probe(row)) {
-            members.update(peer, |member| member.want(Priority::Spare));
+            members.want(peer, Priority::Spare);
         }
         self.record_delivery(peer, outcome, members, outbox);
     }
 
     /// Schedules a retry of a call that has failed or stayed incomplete, unless a retry seems
     /// hopeless.
-    fn want_remainder(&self, member: &mut Member, outcome: Outcome, call: &OpenCall, now_ms: u64) {
-        let is_worth_repeating = match outcome {
-            Outcome::Complete { .. } | Outcome::OwnAddress => {
-                member.futile_calls = 0;
-                false
-            }
-            Outcome::Incomplete { moved_records } => {
-                member.futile_calls =
-                    if moved_records { 0 } else { member.futile_calls.saturating_add(1) };
-                member.futile_calls <= MAX_FUTILE_CALLS
-            }
-            Outcome::Busy => {
-                member.back_off.retry_at(now_ms + BUSY_BACK_OFF_MS);
-                member.wanted = member.wanted.max(call.wanted);
-                false
-            }
+    fn plan_retry(&self, call: &OpenCall, outcome: Outcome, members: &mut Members, now_ms: u64) {
+        let Some(member) = members.get(call.peer) else { return };
+        let has_never_responded = member.process().is_none();
+        let keeps_failing = member.health.keeps_failing();
+
+        let Some(plan) = members.plan(call.peer) else { return };
+        match outcome {
+            Outcome::Complete { .. } | Outcome::OwnAddress => plan.record_complete(),
+            Outcome::Incomplete { moved_records } => plan.record_incomplete(moved_records),
+            Outcome::Busy => plan.record_busy(call.wanted, now_ms + BUSY_BACK_OFF_MS),
             Outcome::Failed => {
                 // A pod that started along with us may not be listening yet.
                 let is_starting = now_ms < self.announce_until_ms
                     && self.wanted_of_all.waiting == Waiting::Somebody;
-                if is_starting && member.process.is_none() && !call.is_slow {
-                    member.back_off.retry_at(now_ms + NEW_BACK_OFF_MS);
+                if is_starting && has_never_responded && !call.is_slow {
+                    plan.retry_at(now_ms + NEW_BACK_OFF_MS);
                 }
-                !member.keeps_failing()
+                if !keeps_failing {
+                    plan.want(Priority::Spare);
+                }
             }
-        };
-
-        if is_worth_repeating {
-            member.want(Priority::Spare);
         }
     }
 
@@ -418,25 +400,26 @@ impl Scheduler {
         let delivery = match outcome {
             Outcome::Complete { .. } => Delivery::Whole,
             Outcome::Incomplete { .. } => Delivery::Partial,
-            _ if member.is_some_and(|member| member.back_off.is_long()) => Delivery::GivenUp,
+            _ if member.is_some_and(|member| member.plan.back_off().is_long()) => Delivery::GivenUp,
             _ => Delivery::Failed,
         };
-        let push = member.filter(|_| outcome.is_success()).map(|member| member.push);
+        let push = member.filter(|_| outcome.is_success()).map(|member| member.tree.agreement());
         outbox.note_exchange_ended(peer, delivery, push.unwrap_or_default());
 
         let is_undecided = push == Some(PushAgreement::Undecided);
+        if is_undecided && outbox.fails_to_forward(peer) {
+            members.update_tree_role(peer, TreeRole::record_failure_to_forward);
+        }
+
+        // A new connection becomes a link only with its second exchange. That exchange is opened
+        // now, so that no write has to wait for it.
         let is_link_wanted =
             members.may_reuse_connection(peer) && outbox.has_branch(peer) && !self.is_resting();
-        members.update(peer, |member| {
-            member.is_leaf |= is_undecided && outbox.fails_to_forward(peer);
-
-            // A new connection becomes a link only with its second exchange. That exchange is
-            // opened now, so that no write has to wait for it.
-            member.is_opening_link = is_undecided && is_link_wanted && !member.is_opening_link;
-            if member.is_opening_link {
-                member.want(Priority::Soon);
-            }
-        });
+        let opens_link = members
+            .update_tree_role(peer, |role| role.record_call_ended(is_undecided && is_link_wanted));
+        if opens_link == Some(true) {
+            members.want(peer, Priority::Soon);
+        }
     }
 }
 
@@ -445,7 +428,7 @@ impl Scheduler {
 pub(crate) fn want_unserved(members: &mut Members, outbox: &mut Outbox) -> bool {
     let mut is_any_new = false;
     for peer in outbox.take_unserved() {
-        is_any_new |= members.update(peer, |member| member.want(Priority::Push)) == Some(true);
+        is_any_new |= members.want(peer, Priority::Push);
     }
     is_any_new
 }

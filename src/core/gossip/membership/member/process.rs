@@ -1,0 +1,185 @@
+//! What is known about the process that responds at an address, and how the last exchange with it
+//! went, whoever opened it.
+//!
+//! A process is identified by its node id, which it draws when it starts. The revisions are those
+//! of our own store: one number says how much of it a process holds.
+
+use super::call_plan::SyncPoint;
+use crate::core::exchange::{PushAgreement, Summary};
+use crate::core::store::{KnownToHave, Size, TtlSource};
+use crate::core::wire::MapStatus;
+
+/// A [`Member`](super::Member) lends its process only for reading.
+#[derive(Clone, Default)]
+pub struct Process {
+    pub node: u32,
+    /// How long our last successful call took.
+    pub last_call_ms: Option<u64>,
+    /// When the last exchange ended.
+    pub exchanged_at_ms: u64,
+    comparison: Comparison,
+    /// How far the process's clock is ahead of ours, once a prompt response has shown that.
+    pub clock_offset_ms: Option<i64>,
+    pub release: Release,
+    /// Whether the process has started after ours. A peer tells its uptime only once on a
+    /// connection.
+    pub is_younger: Option<bool>,
+    /// When the process last responded, and its map status then.
+    pub responded_ms: u64,
+    pub map_status: MapStatus,
+    /// Whether the last response said that the store of the process is full.
+    pub is_full: bool,
+    /// See [`Summary::reported_ttl_source`].
+    pub ttl_source: Option<TtlSource>,
+    /// See [`Summary::outgrown_by`].
+    pub outgrown_size: Option<Size>,
+    /// Our last successful call, if it found the process [too small](Summary::is_peer_too_small).
+    pub too_small_at: Option<SyncPoint>,
+    /// Whether our last successful call brought us everything that the process had.
+    pub has_given_all: bool,
+    /// The number of the latest call that brought us everything; 0 if none has.
+    pub fetched_call: u64,
+    /// Whether we have told the process that we are draining.
+    pub knows_of_our_drain: bool,
+    /// A drain is never cancelled, so this is never reset.
+    pub is_draining: bool,
+    /// The process has confirmed that it holds everything up to this revision.
+    pub confirmed_revision: u64,
+    /// The process is full, and has taken what fits of everything up to this revision.
+    pub filled_revision: u64,
+    /// Like `confirmed_revision`, but from any complete exchange, even from one that the process
+    /// opened. This is no confirmation, and only saves sending records twice.
+    known_revision: u64,
+    /// Our revision at the last exchange that found both stores equal, and in which we also
+    /// recorded the process's current revision as seen.
+    agreed_revision: u64,
+}
+
+/// What the last exchange has found. `since_ms` is the time since which every exchange has left
+/// something out.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+enum Comparison {
+    /// Neither side had anything that the other lacked.
+    Agreed,
+    /// The stores differed, and the exchange has made them equal.
+    #[default]
+    Repaired,
+    /// The stores still differ.
+    Incomplete { since_ms: u64 },
+    /// The stores still differ and nothing has moved, since one side has no room for what it lacks.
+    Stalemate { since_ms: u64 },
+}
+
+/// Whether the process's release reports if it has the map, and which pods have left.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub enum Release {
+    /// The second exchange on a connection tells, at the latest.
+    #[default]
+    Unknown,
+    Current,
+    /// A release up to 0.4.0. Such a process claims the map even if it has only met degraded pods,
+    /// so it matters whether it has started before ours.
+    Earlier,
+}
+
+impl Process {
+    pub(super) fn new(node: u32) -> Self {
+        Self { node, ..Self::default() }
+    }
+
+    /// Records what any exchange shows, whoever opened it.
+    pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
+        debug_assert_eq!(summary.peer, Some(self.node), "the exchange was with this process");
+
+        let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
+        let since_ms = self.incomplete_since_ms().unwrap_or(now_ms);
+        self.comparison = match (summary.is_complete(), has_moved_nothing) {
+            (true, true) => Comparison::Agreed,
+            (true, false) => Comparison::Repaired,
+            (false, true) if summary.is_either_side_full => Comparison::Stalemate { since_ms },
+            (false, _) => Comparison::Incomplete { since_ms },
+        };
+
+        self.exchanged_at_ms = now_ms;
+        self.clock_offset_ms = summary.clock_offset_ms.or(self.clock_offset_ms);
+        self.is_draining |= summary.peer_is_draining;
+
+        if summary.is_complete() {
+            self.known_revision = self.known_revision.max(summary.revision);
+        }
+        if self.agrees() && summary.has_seen_current_revision {
+            self.agreed_revision = summary.revision;
+        }
+    }
+
+    /// Records what only an exchange that we opened can show. `call` is its number.
+    pub(super) fn record_response(&mut self, call: u64, summary: &Summary, now_ms: u64) {
+        self.responded_ms = now_ms;
+        self.map_status = summary.map_status_of_peer();
+        self.is_full = summary.peer_is_full;
+        self.ttl_source = summary.reported_ttl_source;
+        self.outgrown_size = summary.outgrown_by;
+        self.too_small_at =
+            summary.is_peer_too_small.then_some(SyncPoint { call, revision: summary.revision });
+        self.has_given_all = summary.has_all_of_peer;
+        self.knows_of_our_drain |= summary.has_said_draining;
+
+        if summary.peer_map_status.is_some() {
+            self.release = Release::Current;
+        } else if self.release == Release::Unknown && summary.push != PushAgreement::Undecided {
+            self.release = Release::Earlier;
+        }
+        if let Some(uptime_ms) = summary.peer_uptime_ms {
+            self.is_younger = Some(uptime_ms <= summary.began_at_uptime_ms);
+        }
+
+        if summary.has_all_of_peer {
+            self.fetched_call = self.fetched_call.max(call);
+        }
+        if summary.is_confirmed_by_peer {
+            self.confirmed_revision = self.confirmed_revision.max(summary.revision);
+        } else if summary.peer_is_full && summary.given == 0 {
+            self.filled_revision = self.filled_revision.max(summary.revision);
+        }
+    }
+
+    pub(super) fn record_duration(&mut self, duration_ms: u64) {
+        self.last_call_ms = Some(duration_ms);
+    }
+
+    pub(super) fn forget_confirmations(&mut self) {
+        self.confirmed_revision = 0;
+        self.filled_revision = 0;
+    }
+
+    pub fn agrees(&self) -> bool {
+        self.comparison == Comparison::Agreed
+    }
+
+    pub(super) fn is_in_stalemate(&self) -> bool {
+        matches!(self.comparison, Comparison::Stalemate { .. })
+    }
+
+    /// Since when every exchange has left something out; `None` if the last one left out nothing.
+    pub fn incomplete_since_ms(&self) -> Option<u64> {
+        match self.comparison {
+            Comparison::Incomplete { since_ms } | Comparison::Stalemate { since_ms } => {
+                Some(since_ms)
+            }
+            Comparison::Agreed | Comparison::Repaired => None,
+        }
+    }
+
+    pub fn known(&self) -> KnownToHave {
+        KnownToHave { node: Some(self.node), revision: self.known_revision, pushed_revision: 0 }
+    }
+
+    /// Whether another call to the process would tell us nothing new, as of our `revision`.
+    pub fn is_settled(&self, revision: u64) -> bool {
+        // We need to have seen the peer's current revision. Otherwise, should the peer become
+        // isolated, we could not show it afterwards which of its keys were deleted.
+        let is_up_to_date = self.agrees() && self.agreed_revision == revision;
+
+        !self.is_draining && (is_up_to_date || self.is_in_stalemate())
+    }
+}
