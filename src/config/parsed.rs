@@ -211,18 +211,16 @@ impl Config {
             }
             Some(_) => return Ok(()),
         };
-        Err(ConfigError::new(format!(
-            "{mistake}; set API_TOKEN_FILE to another file, with a token for the writers"
-        )))
+        Err(format!("{mistake}; set API_TOKEN_FILE to another file, with a token for the writers"))
     }
 
     fn check_key_mode(&self) -> Result<(), ConfigError> {
         if self.is_key_mode_set && self.key_file.is_none() {
             let mode = self.key_mode.name();
-            return Err(ConfigError::new(format!(
+            return Err(format!(
                 "GOSSIP_KEY_MODE={mode} without GOSSIP_KEY_FILE: nothing would be encrypted; \
                  set GOSSIP_KEY_FILE to a file with a key, as `gossip-sidecar keygen` prints it"
-            )));
+            ));
         }
         Ok(())
     }
@@ -240,12 +238,12 @@ impl Config {
 
     fn check_exposure(&self) -> Result<(), ConfigError> {
         match self.exposed_address() {
-            Some(address) if !self.client_insecure => Err(ConfigError::new(format!(
+            Some(address) if !self.client_insecure => Err(format!(
                 "CLIENT_BIND has {address}, which is not loopback: \
                  whoever reaches it could read and write the map; \
                  set API_TOKEN_FILE to a file with a token, \
                  or CLIENT_INSECURE=true if the network is trusted"
-            ))),
+            )),
             _ => Ok(()),
         }
     }
@@ -284,14 +282,14 @@ struct PortSetting<'a> {
 fn check_disjoint(first: &PortSetting<'_>, second: &PortSetting<'_>) -> Result<(), ConfigError> {
     for &address in first.addresses {
         if let Some(other) = second.addresses.iter().find(|&&other| overlap(address, other)) {
-            return Err(ConfigError::new(format!(
+            return Err(format!(
                 "{} and {} both have port {}, on addresses that overlap ({address} and {other}): \
                  choose different ones, \
                  such as CLIENT_PORT=80, PEER_PORT=46747 and METRICS_BIND=0.0.0.0:9464",
                 first.setting,
                 second.setting,
                 address.port()
-            )));
+            ));
         }
     }
     Ok(())

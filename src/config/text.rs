@@ -4,7 +4,6 @@ use super::settings::{Lookup, SETTINGS};
 use crate::core::duration::parse_duration;
 use crate::core::wire::{MAX_CLUSTER_BYTES, is_cluster_name};
 use crate::sys::logger::LogFormat;
-use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -144,11 +143,7 @@ impl SettingText {
         min: Duration,
         max: Duration,
     ) -> Result<Option<Duration>, ConfigError> {
-        if !self.is_set {
-            return Ok(None);
-        }
-
-        self.duration(min, max).map(Some)
+        self.is_set.then(|| self.duration(min, max)).transpose()
     }
 
     pub fn optional_count(self, max: u64, example: u64) -> Result<Option<u64>, ConfigError> {
@@ -203,9 +198,7 @@ impl SettingText {
     /// The parsed value, or else an error that says what was `expected`.
     fn or_invalid<T>(&self, parsed: Option<T>, expected: &str) -> Result<T, ConfigError> {
         let Self { name, value, .. } = self;
-        parsed.ok_or_else(|| {
-            ConfigError::new(format!("{name}={value:?} is invalid: expected {expected}"))
-        })
+        parsed.ok_or_else(|| format!("{name}={value:?} is invalid: expected {expected}"))
     }
 }
 
@@ -244,28 +237,7 @@ impl KeyMode {
 /// An invalid setting, a conflict between settings, or an invalid file that a setting names.
 ///
 /// The message is written for the user: it names the setting and says what would be right.
-#[derive(Debug)]
-pub struct ConfigError {
-    message: String,
-}
-
-impl ConfigError {
-    pub fn new(message: String) -> Self {
-        Self { message }
-    }
-}
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl From<ConfigError> for String {
-    fn from(error: ConfigError) -> Self {
-        error.message
-    }
-}
+pub type ConfigError = String;
 
 fn parse_port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|&port| port > 0)

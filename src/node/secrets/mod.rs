@@ -115,10 +115,8 @@ impl SecretFile {
             warnings: Limiter::new(WARNINGS_A_MINUTE),
         };
 
-        match file.try_reload() {
-            Ok(_) => Ok(file),
-            Err(reason) => Err(ConfigError::new(file.describe(&reason))),
-        }
+        file.try_reload().map_err(|reason| file.describe(&reason))?;
+        Ok(file)
     }
 
     /// The name of the setting that points to this file.
