@@ -10,7 +10,7 @@ use crate::sys::listeners::ANY_PORT;
 use crate::sys::signals::Signals;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 const NODES: usize = 3;
@@ -29,7 +29,7 @@ pub fn run(user_settings: &Flags) -> io::Result<()> {
     let mut sidecars = start_sidecars(user_settings)?;
     introduce(&sidecars)?;
 
-    let mut narrator = Narrator::new();
+    let mut narrator = Narrator { began_at: Instant::now(), last_agreement: None };
     while signals.wait(POLL_INTERVAL).is_none() {
         narrator.poll(&mut sidecars)?;
     }
@@ -79,7 +79,7 @@ fn introduce(sidecars: &[Sidecar]) -> io::Result<()> {
     say("Three sidecars are running on this machine:\n")?;
     for sidecar in sidecars {
         let Sidecar { name, http, .. } = sidecar;
-        say(&format!("  {name}: http://{http}  (process {})", sidecar.process_id()))?;
+        say(&format!("  {name}: http://{http}  (process {})", sidecar.child.id()))?;
     }
 
     let [first, second, third] = sidecars else { return Ok(()) };
@@ -105,7 +105,7 @@ What happens is shown below. Ctrl-C stops the demo.\n",
         first = first.http,
         second = second.http,
         third = third.http,
-        third_process = third.process_id(),
+        third_process = third.child.id(),
     ))
 }
 
@@ -123,10 +123,6 @@ struct Agreement {
 }
 
 impl Narrator {
-    fn new() -> Self {
-        Self { began_at: Instant::now(), last_agreement: None }
-    }
-
     fn poll(&mut self, sidecars: &mut [Sidecar]) -> io::Result<()> {
         let polled_at = Instant::now();
         let mut maps = Vec::new();
@@ -152,7 +148,7 @@ impl Narrator {
             if since.elapsed() >= RESTART_DELAY {
                 sidecar.restart()?;
             }
-        } else if let Some(status) = sidecar.exit_status()? {
+        } else if let Some(status) = sidecar.child.try_wait()? {
             let delay_s = RESTART_DELAY.as_secs();
             let name = &sidecar.name;
             self.announce(&format!("{name} is gone ({status}); it comes back in {delay_s} s"))?;
@@ -259,15 +255,6 @@ impl Sidecar {
         self.child = self.command.spawn()?;
         self.life = Life::CatchingUp { since: Instant::now() };
         Ok(())
-    }
-
-    fn process_id(&self) -> u32 {
-        self.child.id()
-    }
-
-    /// `None` while the process is running.
-    fn exit_status(&mut self) -> io::Result<Option<ExitStatus>> {
-        self.child.try_wait()
     }
 
     /// `None` until the sidecar is ready: sidecars that have not found each other would seem to

@@ -30,16 +30,7 @@ pub fn print_pair(key: &str, value: Option<&[u8]>) -> CommandResult {
     print(&format_pair(key, value))
 }
 
-/// Like [`print_pair`] for each, but with a single write.
-pub fn print_pairs<'a>(pairs: impl Iterator<Item = (&'a str, &'a [u8])>) -> CommandResult {
-    let mut text = Vec::new();
-    for (key, value) in pairs {
-        text.append(&mut format_pair(key, Some(value)));
-    }
-    print(&text)
-}
-
-fn format_pair(key: &str, value: Option<&[u8]>) -> Vec<u8> {
+pub fn format_pair(key: &str, value: Option<&[u8]>) -> Vec<u8> {
     let mut text = match value {
         Some(value) => [key.as_bytes(), b"=", value].concat(),
         None => key.as_bytes().to_vec(),
@@ -85,10 +76,12 @@ fn escape(bytes: &[u8], allowed: &[char]) -> String {
     let mut shown = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for char in chunk.valid().chars() {
-            if disturbs_display(char) && !allowed.contains(&char) {
-                push_escaped(&mut shown, char);
-            } else {
-                shown.push(char);
+            match char {
+                _ if !disturbs_display(char) || allowed.contains(&char) => shown.push(char),
+                '\n' => shown.push_str("\\n"),
+                '\r' => shown.push_str("\\r"),
+                '\t' => shown.push_str("\\t"),
+                _ => write!(shown, "\\u{:04x}", u32::from(char)),
             }
         }
 
@@ -97,13 +90,4 @@ fn escape(bytes: &[u8], allowed: &[char]) -> String {
         }
     }
     shown
-}
-
-fn push_escaped(out: &mut String, char: char) {
-    match char {
-        '\n' => out.push_str("\\n"),
-        '\r' => out.push_str("\\r"),
-        '\t' => out.push_str("\\t"),
-        _ => write!(out, "\\u{:04x}", u32::from(char)),
-    }
 }

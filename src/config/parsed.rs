@@ -227,13 +227,13 @@ impl Config {
 
     /// Without this check, a clash between our own listeners would be blamed on another process.
     fn check_ports(&self) -> Result<(), ConfigError> {
-        let client = PortSetting { setting: "CLIENT_PORT", addresses: &self.client_addresses };
-        let peer = PortSetting { setting: "PEER_PORT", addresses: &self.peer_bind_addresses };
-        let metrics = PortSetting { setting: "METRICS_BIND", addresses: &self.metrics_addresses };
+        let client = ("CLIENT_PORT", self.client_addresses.as_slice());
+        let peer = ("PEER_PORT", self.peer_bind_addresses.as_slice());
+        let metrics = ("METRICS_BIND", self.metrics_addresses.as_slice());
 
-        check_disjoint(&client, &peer)?;
-        check_disjoint(&client, &metrics)?;
-        check_disjoint(&peer, &metrics)
+        check_disjoint(client, peer)?;
+        check_disjoint(client, metrics)?;
+        check_disjoint(peer, metrics)
     }
 
     fn check_exposure(&self) -> Result<(), ConfigError> {
@@ -273,21 +273,16 @@ fn drain_timeouts(lookup: Lookup<'_>) -> Result<DrainTimeouts, ConfigError> {
     Ok(DrainTimeouts { hand_over: timeout.min(USUAL_HAND_OVER), last_copy })
 }
 
-/// The addresses to listen on for one purpose, and the setting that chooses their port.
-struct PortSetting<'a> {
-    setting: &'static str,
-    addresses: &'a [SocketAddr],
-}
-
-fn check_disjoint(first: &PortSetting<'_>, second: &PortSetting<'_>) -> Result<(), ConfigError> {
-    for &address in first.addresses {
-        if let Some(other) = second.addresses.iter().find(|&&other| overlap(address, other)) {
+fn check_disjoint(
+    (setting, addresses): (&str, &[SocketAddr]),
+    (other_setting, others): (&str, &[SocketAddr]),
+) -> Result<(), ConfigError> {
+    for &address in addresses {
+        if let Some(other) = others.iter().find(|&&other| overlap(address, other)) {
             return Err(format!(
-                "{} and {} both have port {}, on addresses that overlap ({address} and {other}): \
-                 choose different ones, \
+                "{setting} and {other_setting} both have port {}, on addresses that overlap \
+                 ({address} and {other}): choose different ones, \
                  such as CLIENT_PORT=80, PEER_PORT=46747 and METRICS_BIND=0.0.0.0:9464",
-                first.setting,
-                second.setting,
                 address.port()
             ));
         }

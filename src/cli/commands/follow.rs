@@ -92,15 +92,6 @@ impl<'a> LongPoller<'a> {
         Self { client, retry_policy, presence: Cell::new(Presence::NotYet) }
     }
 
-    /// A GET that is repeated until the sidecar can serve it.
-    pub fn get(&self, target: &str) -> CommandResult<ClientResponse> {
-        loop {
-            if let Some(response) = self.poll(target, None, Duration::ZERO)? {
-                return Ok(response);
-            }
-        }
-    }
-
     /// One long poll of up to `wait`, or as long as the sidecar allows. `target` has a query.
     ///
     /// Returns `None`, after a pause, if the sidecar is absent, starting or busy.
@@ -182,7 +173,12 @@ impl<'a> LongPoller<'a> {
 }
 
 impl Reader for LongPoller<'_> {
+    /// A GET that is repeated until the sidecar can serve it.
     fn read(&self, target: &str) -> CommandResult<ClientResponse> {
-        self.get(target)
+        loop {
+            if let Some(response) = self.poll(target, None, Duration::ZERO)? {
+                return Ok(response);
+            }
+        }
     }
 }

@@ -11,7 +11,7 @@
 //! all keys have come from this very sidecar, which has not restarted since.
 
 use super::follow::LongPoller;
-use super::scan::{JsonLine, scan, visit_lines};
+use super::scan::{JsonLine, Reader, scan, visit_lines};
 use crate::api::problems::{PENDING_LABEL, ProblemKind};
 use crate::cli::client::{ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, failed};
@@ -198,7 +198,7 @@ impl<'a> PrefixFollower<'a> {
     }
 
     fn read_first_key(&self) -> CommandResult<ClientResponse> {
-        self.poller.get(&format!("{}&limit=1", self.target))
+        self.poller.read(&format!("{}&limit=1", self.target))
     }
 
     /// Visits the kept keys as gone, unless one of these defaults takes their place.
@@ -251,7 +251,7 @@ impl<'a> PrefixFollower<'a> {
         key: String,
         listener: &mut dyn PrefixListener,
     ) -> CommandResult {
-        let response = self.poller.get(&map_target([key.as_str()]))?;
+        let response = self.poller.read(&map_target([key.as_str()]))?;
 
         // Version 0.5 has only the second header.
         if response.header("Tombstone").or(response.header("Deleted-At")).is_none() {
@@ -264,7 +264,7 @@ impl<'a> PrefixFollower<'a> {
 
     /// A sidecar before version 0.3 has no list of problems, and is believed.
     fn may_lack_keys(&self) -> CommandResult<bool> {
-        let response = self.poller.get("/problems")?;
+        let response = self.poller.read("/problems")?;
         let lacks_map = response.header("Has-Map").is_some();
         let problems = text_of(response)?;
         let has = |kind: ProblemKind| {
@@ -281,7 +281,7 @@ impl<'a> PrefixFollower<'a> {
         }
 
         // The problem and the header also end after an hour, although the pod is still cut off.
-        let peers = text_of(self.poller.get("/peers")?)?;
+        let peers = text_of(self.poller.read("/peers")?)?;
         let is_reached = |peer: &str| {
             peer.split(' ').any(|field| field == "failures=0") && !peer.contains("state=unknown")
         };

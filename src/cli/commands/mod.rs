@@ -34,7 +34,8 @@ pub fn run(line: &CommandLine, arguments: &[&str]) -> CommandResult {
         ("check", [], _) => check::run(line),
 
         ("get", [], Some(prefix)) => read::list_values(&client()?, prefix),
-        ("get", keys @ [_, ..], None) => read::get(&client()?, keys),
+        ("get", [key], None) => read::get_one(&client()?, key),
+        ("get", keys @ [_, ..], None) => read::get_several(&client()?, keys),
 
         ("put", [key] | [key, "-"], _) => write::put_from_stdin(&client()?, key),
         ("put", [key, value], _) => write::put(&client()?, key, value.as_bytes()),

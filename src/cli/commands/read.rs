@@ -1,7 +1,7 @@
 //! The commands that read once: `get`, `list`, `export`, `health`, `stats` and `peers`.
 
 use super::follow::{LongPoller, RetryPolicy, wait_for_value};
-use super::scan::scan;
+use super::scan::{Reader, scan};
 use crate::api::decoding::decode_path;
 use crate::api::json;
 use crate::api::json_input::Json;
@@ -9,21 +9,14 @@ use crate::api::listing::folder_of;
 use crate::api::response::JSON;
 use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, ErrorCause, failed, succeed_if};
-use crate::cli::output::{note, print, print_pair, print_pairs, stdout_is_terminal};
+use crate::cli::output::{format_pair, note, print, print_pair, stdout_is_terminal};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 /// The keys that are present, with their values.
 type Values = BTreeMap<String, Vec<u8>>;
 
-pub fn get(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
-    match keys {
-        [key] => get_one(client, key),
-        _ => get_several(client, keys),
-    }
-}
-
-fn get_one(client: &ApiClient<'_>, key: &str) -> CommandResult {
+pub fn get_one(client: &ApiClient<'_>, key: &str) -> CommandResult {
     let line = client.command_line();
     let target = if line.has("json") { json_target(&[key]) } else { map_target([key]) };
 
@@ -44,7 +37,7 @@ fn get_one(client: &ApiClient<'_>, key: &str) -> CommandResult {
 
 /// Reads the keys as JSON, even to print `KEY=VALUE` lines. In the sidecar's own lines, a newline
 /// in a value looks like the start of another key, so they do not show which keys are present.
-fn get_several(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
+pub fn get_several(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
     let is_json = client.command_line().has("json");
 
     let response = read(client, keys, &json_target(keys))?;
@@ -114,9 +107,13 @@ fn parse_values(response: &ClientResponse) -> Option<Values> {
     visited.is_ok().then_some(values)
 }
 
-/// Prints a line for each of the keys that is present, in their order.
+/// Prints a line for each of the keys that is present, in their order, with a single write.
 fn print_values(keys: &[&str], values: &Values) -> CommandResult {
-    print_pairs(keys.iter().filter_map(|&key| Some((key, values.get(key)?.as_slice()))))
+    let mut text = Vec::new();
+    for (key, value) in keys.iter().filter_map(|&key| values.get_key_value(key)) {
+        text.append(&mut format_pair(key, Some(value)));
+    }
+    print(&text)
 }
 
 /// Sends the request of a `get`, and gives advice if none of the keys is present.
@@ -145,7 +142,7 @@ fn read_when_present(
         }
 
         // The keys may be gone again by now.
-        let response = poller.get(target)?;
+        let response = poller.read(target)?;
         if response.status != 404 {
             return Ok(response);
         }

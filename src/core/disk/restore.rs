@@ -120,7 +120,7 @@ fn load(
     with_store: WithStore<'_>,
     wall_ms: u64,
 ) -> Result<(Loader, ReadFiles), (usize, Rejection)> {
-    let mut loader = Loader::new(wall_ms);
+    let mut loader = Loader { wall_ms, ..Loader::default() };
     let mut files = Vec::new();
     for (index, &name) in names.iter().enumerate() {
         let read = FilePair::read(volume, name, cluster, &mut |part| {
@@ -243,6 +243,7 @@ fn drop_deleted_keys(
 /// The store continues the history of the first snapshot and its journal: their revision,
 /// checkpoints and receipts, which tell what the peers once had. The records of any later files
 /// count as new changes to that store.
+#[derive(Default)]
 struct Loader {
     wall_ms: u64,
     reading: Reading,
@@ -257,8 +258,9 @@ struct Loader {
 }
 
 /// Which file is being read.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Reading {
+    #[default]
     FirstSnapshot,
     FirstJournal,
     /// Also what follows a gap in the first journal.
@@ -266,17 +268,6 @@ enum Reading {
 }
 
 impl Loader {
-    fn new(wall_ms: u64) -> Self {
-        Self {
-            wall_ms,
-            reading: Reading::FirstSnapshot,
-            former_ids: Vec::new(),
-            newest_version: None,
-            clock_ms: 0,
-            has_gap: false,
-        }
-    }
-
     /// Merges the next part of a snapshot or of its journal.
     fn merge(&mut self, store: &mut Store, part: Part) -> Result<(), Rejection> {
         match part {

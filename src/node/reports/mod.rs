@@ -101,7 +101,7 @@ pub fn prometheus(node: &Node) -> String {
     write_clock_offset(&mut out, node);
     write_propagation_delays(&mut out, &node.metrics);
     write_request_durations(&mut out, &node.metrics);
-    out.finish()
+    out.text
 }
 
 fn write_counters(out: &mut Exposition, metrics: &Metrics) {
@@ -243,9 +243,5 @@ impl Exposition {
         let braced = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
         self.sample(&format!("{name}_sum{braced}"), format_seconds(to_duration(histogram.sum)));
         self.sample(&format!("{name}_count{braced}"), cumulative[bounds.len()]);
-    }
-
-    fn finish(self) -> String {
-        self.text
     }
 }

@@ -64,7 +64,11 @@ fn import_piece(
         shapes::read_document(document, format, &mut |part, extracted| {
             let line_number = line_counter.line_of(part);
             match extracted {
-                Extracted::Record(record) => import_record(record, line_number, writer),
+                Extracted::Record(Record { key, value, ttl, is_default }) => {
+                    let ttl = ttl.and_then(|text| parse_ttl(&text, line_number, writer));
+                    let item = BatchItem { line_number, key: writer.with_prefix(&key), value, ttl };
+                    if is_default { writer.add_default(item) } else { writer.add(item) }
+                }
                 Extracted::Warning(warning) => {
                     writer.warn_once(line_number, &warning);
                     Ok(())
@@ -74,18 +78,6 @@ fn import_piece(
         })?;
     }
     Ok(())
-}
-
-fn import_record(
-    record: Record,
-    line_number: usize,
-    writer: &mut BatchWriter<'_>,
-) -> CommandResult {
-    let Record { key, value, ttl, is_default } = record;
-    let ttl = ttl.and_then(|text| parse_ttl(&text, line_number, writer));
-
-    let item = BatchItem { line_number, key: writer.with_prefix(&key), value, ttl };
-    if is_default { writer.add_default(item) } else { writer.add(item) }
 }
 
 /// An invalid `ttl` only gets a note, because version 0.1 accepted a `ttl` of any content.

@@ -114,15 +114,20 @@ fn is_etcd_response(document: Json<'_>) -> bool {
 }
 
 fn read_record(json: Json<'_>, format: InputFormat, visit: VisitExtracted<'_>) -> CommandResult {
-    let parsed = match parse_record(json, format) {
+    let parsed = match format {
+        InputFormat::Unspecified | InputFormat::Object => parse_own_record(json),
+        InputFormat::Consul => parse_consul_record(json),
+        InputFormat::Etcd => parse_etcd_record(json),
+    };
+    let (record, warning) = match parsed {
         Ok(parsed) => parsed,
         Err(mistake) => return visit(json, Extracted::Mistake(mistake)),
     };
 
-    if let Some(warning) = parsed.warning {
+    if let Some(warning) = warning {
         visit(json, Extracted::Warning(warning))?;
     }
-    visit(json, Extracted::Record(parsed.record))
+    visit(json, Extracted::Record(record))
 }
 
 fn read_etcd_response(document: Json<'_>, visit: VisitExtracted<'_>) -> CommandResult {
@@ -245,18 +250,7 @@ fn check_member(quoted_name: &str, value: Json<'_>) -> Result<(), String> {
     Ok(())
 }
 
-struct ParsedRecord {
-    record: Record,
-    warning: Option<Warning>,
-}
-
-fn parse_record(json: Json<'_>, format: InputFormat) -> Result<ParsedRecord, Mistake> {
-    match format {
-        InputFormat::Unspecified | InputFormat::Object => parse_own_record(json),
-        InputFormat::Consul => parse_consul_record(json),
-        InputFormat::Etcd => parse_etcd_record(json),
-    }
-}
+type ParsedRecord = (Record, Option<Warning>);
 
 /// A line of `export`, or of a sidecar's NDJSON response.
 fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
@@ -275,7 +269,7 @@ fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
         is_default: default.is_some_and(|default| unquoted(default) == "true"),
     };
     let warning = unknown_name.map(|name| warning_for_unknown_member(json, name));
-    Ok(ParsedRecord { record, warning })
+    Ok((record, warning))
 }
 
 /// The member `ttl` or else `ttlMs`, as a duration with its unit. A `null` counts as absent.
@@ -329,7 +323,7 @@ fn parse_consul_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
     let record = Record::new(key, base64_value(value)?);
     let has_flags = flags.is_some_and(|flags| flags.text() != "0");
     let warning = has_flags.then_some("ignoring Consul's flags".into());
-    Ok(ParsedRecord { record, warning })
+    Ok((record, warning))
 }
 
 fn parse_etcd_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
@@ -346,7 +340,7 @@ fn parse_etcd_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
         key.ok_or("has a key that is not UTF-8 in base64: get only the keys that are text")?;
     let record = Record::new(key, base64_value(value)?);
     let warning = lease.map(|_| "ignoring a lease: the key expires only with --ttl".into());
-    Ok(ParsedRecord { record, warning })
+    Ok((record, warning))
 }
 
 /// Consul and etcd write a value as base64, and may leave out one that is empty.

@@ -68,7 +68,10 @@ impl<'a> Hooks<'a> {
             reloads.push(hook(HookAction::Command(command), line.has("retry")));
         }
         if let Some(url) = line.option("reload-url") {
-            reloads.push(hook(HookAction::Request(ReloadUrl::parse(url)?), true));
+            let mistake = "--reload-url is invalid: expected plain HTTP on loopback, such as \
+                           http://localhost:9090/-/reload";
+            let url = ReloadUrl::parse_if_loopback(url).ok_or_else(|| usage(mistake))?;
+            reloads.push(hook(HookAction::Request(url), true));
         }
         if let Some(process) = line.option("reload-process") {
             let signal = ProcessSignal::new(process, line.option("reload-signal"))?;

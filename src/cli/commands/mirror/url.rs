@@ -2,7 +2,6 @@
 
 use super::watchdog::{HookResult, Watchdog};
 use crate::cli::client::LOCALHOST;
-use crate::cli::error::{CommandResult, usage};
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Take, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpStream};
@@ -25,16 +24,7 @@ pub struct ReloadUrl<'a> {
 }
 
 impl<'a> ReloadUrl<'a> {
-    pub fn parse(url: &'a str) -> CommandResult<Self> {
-        Self::parse_if_loopback(url).ok_or_else(|| {
-            usage(
-                "--reload-url is invalid: expected plain HTTP on loopback, such as \
-                 http://localhost:9090/-/reload",
-            )
-        })
-    }
-
-    fn parse_if_loopback(url: &'a str) -> Option<Self> {
+    pub fn parse_if_loopback(url: &'a str) -> Option<Self> {
         let is_printable = url.bytes().all(|byte| byte.is_ascii_graphic());
         let rest = url.strip_prefix("http://").filter(|_| is_printable)?;
         let (authority, target) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));

@@ -16,9 +16,8 @@
 use super::host::SaverHost;
 use crate::core::disk::contents::{Rejection, only_records};
 use crate::core::disk::file_pair::FilePair;
-use crate::core::disk::history::History;
 use crate::core::disk::volume::Volume;
-use crate::core::store::{Entry, ExpiryWatermarks, Item, Merged, SeenVersions, Store, VectorItem};
+use crate::core::store::{Entry, ExpiryWatermarks, Item, Merged, SeenVersions, Store};
 use std::io;
 
 /// Files count as in use for this long after this pod has merged a record from them. Their writer
@@ -64,7 +63,10 @@ impl MergedFiles {
         };
 
         // Deleted keys need no room, so they are left out before the room is checked.
-        let evidence = FileEvidence::new(&history, &seen);
+        let evidence = FileEvidence {
+            had: history.had_by(&seen),
+            watermarks_of_files: history.watermarks().clone(),
+        };
         if lack.has_absent_key {
             lack = Lack::default();
             read_again(&mut |record| lack.compare(record, &evidence, host))?;
@@ -138,13 +140,6 @@ struct FileEvidence {
 }
 
 impl FileEvidence {
-    fn new(history: &History, seen_by_store: &[VectorItem]) -> Self {
-        Self {
-            had: history.had_by(seen_by_store),
-            watermarks_of_files: history.watermarks().clone(),
-        }
-    }
-
     /// Whether the store lacks the record, and not because its key was provably deleted.
     fn is_missed(&self, record: &Entry, store: &Store, wall_ms: u64) -> bool {
         let was_deleted = store.entry(record.key()).is_none()

@@ -301,7 +301,7 @@ impl Saver {
         reason: SaveReason,
     ) -> io::Result<SaveOutcome> {
         let Self { cluster, own, schedule, inventory, .. } = self;
-        let mut writer = FileWriter::new(cluster, own, schedule, inventory, volume, host);
+        let mut writer = FileWriter { cluster, own, schedule, inventory, volume, host };
         let error = match writer.write(place, reason) {
             Err(error) if lacks_room(&error) && self.lock == VolumeLock::Ours => error,
             written => return written,

@@ -41,26 +41,15 @@ const ABANDONED_AFTER_MS: u64 = 600_000;
 /// a long snapshot is written. It borrows the inventory, since it may have to rename a flawed
 /// journal.
 pub(super) struct FileWriter<'a> {
-    cluster: &'a str,
-    own: &'a mut Option<OwnFiles>,
-    schedule: &'a mut Schedule,
-    inventory: &'a mut Inventory,
-    volume: &'a mut dyn Volume,
-    host: &'a mut dyn SaverHost,
+    pub cluster: &'a str,
+    pub own: &'a mut Option<OwnFiles>,
+    pub schedule: &'a mut Schedule,
+    pub inventory: &'a mut Inventory,
+    pub volume: &'a mut dyn Volume,
+    pub host: &'a mut dyn SaverHost,
 }
 
-impl<'a> FileWriter<'a> {
-    pub fn new(
-        cluster: &'a str,
-        own: &'a mut Option<OwnFiles>,
-        schedule: &'a mut Schedule,
-        inventory: &'a mut Inventory,
-        volume: &'a mut dyn Volume,
-        host: &'a mut dyn SaverHost,
-    ) -> Self {
-        Self { cluster, own, schedule, inventory, volume, host }
-    }
-
+impl FileWriter<'_> {
     /// Saves the changes to this place. Unless that fails, its files are this pod's own afterwards.
     pub fn write(&mut self, place: SavePlace, reason: SaveReason) -> io::Result<SaveOutcome> {
         let mut changes = DirtyChanges::take(self.host);
