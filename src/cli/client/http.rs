@@ -119,6 +119,11 @@ impl ClientResponse {
         self.header("Default") == Some("true")
     }
 
+    /// Whether this response to `/problems` says that the sidecar may lack keys.
+    pub(crate) fn lacks_map(&self) -> bool {
+        self.header("Has-Map").is_some()
+    }
+
     /// The number of deleted keys. Version 0.1 does not send it.
     pub(crate) fn deleted(&self) -> Option<usize> {
         self.header("Deleted")?.parse().ok()

@@ -192,7 +192,7 @@ impl CheckReport {
             note(&format!("{label}nearly full: {account}"));
         }
 
-        let has_map = response.header("Has-Map").is_none();
+        let has_map = !response.lacks_map();
         for line in String::from_utf8_lossy(&response.body).lines() {
             match line.strip_prefix(PENDING_LABEL) {
                 Some(pending) if has_map && follows_every_roll_out(pending) => {}
@@ -214,12 +214,8 @@ impl CheckReport {
         }
 
         let (name, message) = problem.split_once(':').unwrap_or((problem, ""));
-        let mut opening = '{';
-        for (member, text) in [("address", label), ("name", name), ("message", message)] {
-            write!(self.problem_lines, "{opening}\"{member}\":");
-            json::string(&mut self.problem_lines, text.trim());
-            opening = ',';
-        }
-        self.problem_lines += "}\n";
+        let members = [("address", label), ("name", name), ("message", message)];
+        let members = members.map(|(member, text)| (member, json::quoted(text.trim())));
+        writeln!(self.problem_lines, "{}", json::object(&members));
     }
 }

@@ -265,7 +265,7 @@ impl<'a> PrefixFollower<'a> {
     /// A sidecar before version 0.3 has no list of problems, and is believed.
     fn may_lack_keys(&self) -> CommandResult<bool> {
         let response = self.poller.read("/problems")?;
-        let lacks_map = response.header("Has-Map").is_some();
+        let lacks_map = response.lacks_map();
         let problems = text_of(response)?;
         let has = |kind: ProblemKind| {
             let mut names = problems.lines().map(|line| line.trim_start_matches(PENDING_LABEL));

@@ -291,7 +291,7 @@ pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 
 pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
     // This is asked first, since keys that arrive during the scan may be missed.
-    let may_lack_keys = client.get("/problems")?.header("Has-Map").is_some();
+    let may_lack_keys = client.get("/problems")?.lacks_map();
 
     let skips_defaults = client.command_line().has("no-defaults");
     let mut found_any = false;

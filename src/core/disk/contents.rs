@@ -128,9 +128,13 @@ pub(super) fn read_messages(
 /// Reads a line, and returns it without its line feed. A line that is overlong or lacks its line
 /// feed comes back empty.
 pub(super) fn read_line(input: &mut dyn BufRead) -> io::Result<String> {
-    let mut line = Vec::new();
-    input.take(MAX_LINE_BYTES as u64).read_until(b'\n', &mut line)?;
+    read_terminated(input, b'\n', MAX_LINE_BYTES as u64)
+}
 
-    let text = line.strip_suffix(b"\n").unwrap_or_default();
+/// Reads the text before `end`. It is empty if `end` does not come within `max_bytes`.
+pub fn read_terminated(input: &mut dyn BufRead, end: u8, max_bytes: u64) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    input.take(max_bytes).read_until(end, &mut bytes)?;
+    let text = bytes.strip_suffix(&[end]).unwrap_or_default();
     Ok(String::from_utf8_lossy(text).into_owned())
 }

@@ -11,9 +11,7 @@ use crate::core::store::{
     Checkpoint, ExpiryWatermarks, MAX_CHECKPOINTS, NodeRevision, Receipt, Store,
     UNREACHABLE_REVISION, Version, parse_hex,
 };
-
-const NODE_DIGITS: usize = 8;
-const TIME_DIGITS: usize = 12;
+use crate::core::wire::{TIME_DIGITS, parse_node};
 
 const OUT_OF_TOUCH: &str = "out-of-touch";
 
@@ -61,7 +59,7 @@ impl Progress {
                 self.clock_ms = parse_hex(second, TIME_DIGITS)?;
             }
             "former" if self.former_ids.len() < MAX_FORMER_IDS => {
-                let node = parse_node(first)?;
+                let node = parse_node(first.as_bytes())?;
                 let revision = parse_number(second)?;
                 self.former_ids.push(NodeRevision { node, revision });
             }
@@ -89,7 +87,7 @@ impl Progress {
         match verb {
             "node" => {
                 let (node, purged_until) = arguments.split_once(' ')?;
-                self.node = parse_node(node)?;
+                self.node = parse_node(node.as_bytes())?;
                 self.purged_until_ms = parse_hex(purged_until, TIME_DIGITS)?;
             }
             "receipt" => self.receipts.push(parse_receipt(arguments, self.watermarks.is_some())?),
@@ -169,15 +167,11 @@ fn parse_receipt(arguments: &str, has_watermarks: bool) -> Option<Receipt> {
     let (node_and_revision, oldest_since) = arguments.split_once(' ')?;
     let (node, revision) = node_and_revision.split_once(':')?;
     Some(Receipt {
-        node: parse_node(node)?,
+        node: parse_node(node.as_bytes())?,
         revision: parse_number(revision)?,
         oldest_since: parse_optional_version(oldest_since)?,
         has_watermarks,
     })
-}
-
-pub(super) fn parse_node(word: &str) -> Option<u32> {
-    parse_hex(word, NODE_DIGITS).map(|node| node as u32)
 }
 
 /// Parses a revision or a length. The bound leaves room to count on without an overflow.

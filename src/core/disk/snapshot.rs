@@ -4,12 +4,12 @@
 //! The file has a header of three lines, then the records, an empty line, and a trailer. The last
 //! line of the trailer is `end RECORDS CHECKSUM`, and the checksum covers every byte before it.
 
-use super::contents::{Part, Rejection, Visitor, read_line, read_messages};
-use super::progress::{Progress, checkpoint_lines, checkpoint_revision, parse_node};
+use super::contents::{Part, Rejection, Visitor, read_line, read_messages, read_terminated};
+use super::progress::{Progress, checkpoint_lines, checkpoint_revision};
 use crate::core::store::{
     Bucket, ExpiryWatermarks, NodeRevision, SHARD_DEPTH, ShardCursor, Store, VectorItem, parse_hex,
 };
-use crate::core::wire::{write_record, write_seen};
+use crate::core::wire::{parse_node, write_record, write_seen};
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 use std::io::{self, BufRead, Read, Write};
@@ -218,7 +218,8 @@ fn read_header(input: &mut dyn BufRead, cluster: Option<&str>) -> Result<u32, Re
     let cluster_line = read_line(input)?;
     let node_line = read_line(input)?;
 
-    let node = node_line.strip_prefix("node ").and_then(parse_node).ok_or(Rejection::Damaged)?;
+    let digits = node_line.strip_prefix("node ").ok_or(Rejection::Damaged)?;
+    let node = parse_node(digits.as_bytes()).ok_or(Rejection::Damaged)?;
     if cluster.is_some() && cluster_line.strip_prefix("cluster ") != cluster {
         return Err(Rejection::OtherCluster);
     }
@@ -259,11 +260,7 @@ fn verify_end(input: &mut ChecksumReader<'_>, records: u64) -> Result<u64, Rejec
 
 /// Reads a word and its trailing space. An overlong or unfinished word comes back empty.
 fn read_word(input: &mut dyn BufRead) -> io::Result<String> {
-    let mut word = Vec::new();
-    input.take(MAX_WORD_BYTES).read_until(b' ', &mut word)?;
-
-    let text = word.strip_suffix(b" ").unwrap_or_default();
-    Ok(String::from_utf8_lossy(text).into_owned())
+    read_terminated(input, b' ', MAX_WORD_BYTES)
 }
 
 /// A buffered reader that computes the checksum while the snapshot is parsed. It hashes whole

@@ -374,18 +374,11 @@ impl<'a> Iterator for SpanIter<'a> {
             Some(value) => default.key_bytes().cmp(value.key_bytes()),
             None => Ordering::Less,
         };
-        match default_to_value {
-            Ordering::Less => {
-                self.defaults = later_defaults;
-                Some(default)
-            }
-            // A value hides the default of its key.
-            Ordering::Equal => {
-                self.defaults = later_defaults;
-                self.values.pop()
-            }
-            Ordering::Greater => self.values.pop(),
+        // A value hides the default of its key.
+        if default_to_value.is_le() {
+            self.defaults = later_defaults;
         }
+        if default_to_value.is_lt() { Some(default) } else { self.values.pop() }
     }
 }
 

@@ -13,7 +13,7 @@ pub const MAX_CLUSTER_BYTES: usize = 63;
 /// The widths of the words that are written in hex digits.
 pub(super) const DIGEST_DIGITS: usize = 8;
 const NODE_DIGITS: usize = 8;
-const TIME_DIGITS: usize = 12;
+pub const TIME_DIGITS: usize = 12;
 const HASH_DIGITS: usize = 16;
 
 /// The words that follow the verb of a line. Each method takes the next word or words.
@@ -140,7 +140,7 @@ pub(super) fn parse_address(word: &str) -> Option<IpAddr> {
     is_canonical.then_some(address)
 }
 
-pub(super) fn parse_node(word: &[u8]) -> Option<u32> {
+pub fn parse_node(word: &[u8]) -> Option<u32> {
     parse_hex(word, NODE_DIGITS).map(|node| node as u32)
 }
 

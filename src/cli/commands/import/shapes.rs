@@ -202,16 +202,12 @@ fn member_as_record(
 ) -> Result<Record, Mistake> {
     let key = name.and_then(Json::string).ok_or("has a key with half of a surrogate pair")?;
 
-    match encoding {
-        ValueEncoding::Json => match value.to_value() {
-            Ok(value) => Ok(Record::new(key, value)),
-            Err(why) => Err(format!("has a value for {key:?} that {why}").into()),
-        },
-        ValueEncoding::Base64 => match value.base64() {
-            Some(value) => Ok(Record::new(key, value)),
-            None => Err(format!("has a value for {key:?} that is not base64").into()),
-        },
-    }
+    let value = match encoding {
+        ValueEncoding::Json => value.to_value().map_err(|why| why.to_string()),
+        ValueEncoding::Base64 => value.base64().ok_or_else(|| "is not base64".to_owned()),
+    };
+    let value = value.map_err(|why| format!("has a value for {key:?} that {why}"))?;
+    Ok(Record::new(key, value))
 }
 
 /// Fails if the object looks like something other than keys and their values.
