@@ -74,10 +74,7 @@ fn weight_of(media_type: &str, accept: &str) -> u32 {
 
     let matches =
         ranges.filter_map(|range| Some((range.specificity_for(without_parameters)?, range.weight)));
-    match matches.max() {
-        Some((_, weight)) => weight,
-        None => 0,
-    }
+    matches.max().map_or(0, |(_, weight)| weight)
 }
 
 struct MediaRange<'a> {

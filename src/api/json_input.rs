@@ -41,10 +41,7 @@ impl fmt::Display for Unstorable {
 
 impl<'a> Json<'a> {
     pub fn parse(text: &'a str) -> Result<Self, SyntaxError> {
-        let mut input = Deserializer::from_str(text);
-        let value: &RawValue = serde_core::Deserialize::deserialize(&mut input)?;
-        input.end()?;
-        Ok(Self::from_raw(value))
+        serde_json::from_str(text).map(Self::from_raw)
     }
 
     /// Parses a text in which any number of values follow each other, such as NDJSON.

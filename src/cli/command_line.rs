@@ -137,10 +137,7 @@ impl CommandLine {
             }
         }
 
-        match self.conflict() {
-            Some(message) => Err(usage(message)),
-            None => Ok(()),
-        }
+        self.conflict().map_or(Ok(()), |message| Err(usage(message)))
     }
 
     /// `ls --prefix P` means `ls P`.
@@ -303,10 +300,8 @@ fn take_word_if(parser: &mut Parser, is_wanted: &dyn Fn(&str) -> bool) -> Option
 }
 
 fn decode_key(encoded: &str) -> CommandResult<String> {
-    match decode_path(encoded) {
-        Ok(key) => Ok(key.into_owned()),
-        Err(_) => Err(usage(format!("{encoded:?} is not a percent-encoded key"))),
-    }
+    let invalid = |_| usage(format!("{encoded:?} is not a percent-encoded key"));
+    Ok(decode_path(encoded).map_err(invalid)?.into_owned())
 }
 
 /// The setting that a flag stands for: `CLIENT_PORT` for `client-port`.

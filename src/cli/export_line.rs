@@ -77,14 +77,8 @@ fn add(line: &mut String, name: &str, value: &str) {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.:_-".contains(&byte);
     let quote = if value.bytes().all(is_plain) { "" } else { "'" };
 
-    write!(line, " {name}={quote}");
-    for char in value.chars() {
-        match char {
-            '\'' => line.push_str(r"'\''"),
-            _ => line.push(char),
-        }
-    }
-    line.push_str(quote);
+    let escaped = value.replace('\'', r"'\''");
+    write!(line, " {name}={quote}{escaped}{quote}");
 }
 
 /// The folder of this program, if a shell needs that on its `PATH` to find the program by name.

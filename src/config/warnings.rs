@@ -105,11 +105,8 @@ fn is_typo(variable: &str, variable_letters: u32, setting: &str) -> bool {
 
 /// The capital letters that occur in `name`, as one bit for each of A to Z.
 fn letter_set(name: &str) -> u32 {
-    let mut set = 0;
-    for letter in name.bytes().filter(u8::is_ascii_uppercase) {
-        set |= 1 << (letter - b'A');
-    }
-    set
+    let letters = name.bytes().filter(u8::is_ascii_uppercase);
+    letters.fold(0, |set, letter| set | 1 << (letter - b'A'))
 }
 
 fn alphanumeric(name: &str) -> String {

@@ -71,8 +71,6 @@ pub fn client_token(setting: &dyn Fn(&str) -> Option<String>) -> Result<Option<S
 
 /// A fresh gossip key, as a line of a key file.
 pub fn fresh_key() -> io::Result<String> {
-    match Key::generate() {
-        Some(key) => Ok(key.to_base64() + "\n"),
-        None => Err(io::Error::other("the system's random number generator has failed")),
-    }
+    let failure = || io::Error::other("the system's random number generator has failed");
+    Ok(Key::generate().ok_or_else(failure)?.to_base64() + "\n")
 }

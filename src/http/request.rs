@@ -165,11 +165,8 @@ fn route(
     key_buffer: String,
     credential: &mut Option<Credential>,
 ) -> Routed {
-    let allowed_hosts = match transport {
-        Transport::Tcp => Some(&node.config.allowed_hosts),
-        // Browsers cannot reach a Unix socket, and its clients put all sorts of things in `Host`.
-        Transport::Unix => None,
-    };
+    // Browsers cannot reach a Unix socket, and its clients put all sorts of things in `Host`.
+    let allowed_hosts = (transport == Transport::Tcp).then_some(&node.config.allowed_hosts);
     access::check_origin(head, allowed_hosts.map(Vec::as_slice))?;
 
     if node.secrets.tokens().is_some() {

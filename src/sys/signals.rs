@@ -117,12 +117,8 @@ impl Signals {
 
     /// Clears one raised flag, and returns the name of its signal.
     fn take_raised_flag(&self) -> Option<&'static str> {
-        for flag in &self.flags {
-            if flag.is_raised.swap(false, SeqCst) {
-                return Some(flag.name);
-            }
-        }
-        None
+        let raised = self.flags.iter().find(|flag| flag.is_raised.swap(false, SeqCst))?;
+        Some(raised.name)
     }
 }
 

@@ -208,11 +208,7 @@ fn to_etag(version: &str) -> String {
 
 /// The request target for these keys: `/map?k=…&k=…`.
 pub fn map_target<'a>(keys: impl IntoIterator<Item = &'a str>) -> String {
-    let mut target = "/map".to_owned();
-    for key in keys {
-        target = with_parameter(&target, "k", key);
-    }
-    target
+    keys.into_iter().fold("/map".to_owned(), |target, key| with_parameter(&target, "k", key))
 }
 
 /// The target with one more parameter, whose value is percent-encoded here.

@@ -82,11 +82,8 @@ pub fn delete(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
 
 /// How many keys a successful request has deleted; `None` if the sidecar is too old to say.
 fn deleted_count(response: &ClientResponse, batch: &[&str]) -> Option<usize> {
-    match response.deleted() {
-        // No sidecar sends a count for a single key.
-        None if batch.len() == 1 => Some(1),
-        count => count,
-    }
+    // No sidecar sends a count for a single key.
+    response.deleted().or((batch.len() == 1).then_some(1))
 }
 
 /// Halves the keys until each part fits in a request target. `xargs` passes more than fit in one.

@@ -180,10 +180,7 @@ pub(super) fn parse_number(word: &str) -> Option<u64> {
 }
 
 fn format_optional_version(version: Option<Version>) -> String {
-    match version {
-        Some(version) => version.to_string(),
-        None => "-".to_owned(),
-    }
+    version.map_or_else(|| "-".to_owned(), |version| version.to_string())
 }
 
 /// Returns `Some(None)` for `-`, and `None` for an invalid word.

@@ -105,10 +105,7 @@ impl SnapshotWriter {
         }
 
         self.cursor = ShardCursor::default();
-        self.next_step = match bucket.next() {
-            Some(next) => NextStep::Shard(next),
-            None => NextStep::Trailer,
-        };
+        self.next_step = bucket.next().map_or(NextStep::Trailer, NextStep::Shard);
     }
 
     fn copy_pending(&mut self, store: &Store, max_bytes: usize) {

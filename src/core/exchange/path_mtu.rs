@@ -72,9 +72,7 @@ impl PathMtu {
 
     /// When full-size packets are tried again; 0 if they have never stalled.
     pub fn limited_until_ms(&self, peer: SocketAddr) -> u64 {
-        match self.fallbacks.iter().find(|fallback| fallback.peer == peer) {
-            Some(fallback) => fallback.since_ms + fallback.duration_ms,
-            None => 0,
-        }
+        let fallback = self.fallbacks.iter().find(|fallback| fallback.peer == peer);
+        fallback.map_or(0, |fallback| fallback.since_ms + fallback.duration_ms)
     }
 }

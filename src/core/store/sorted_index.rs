@@ -103,10 +103,7 @@ impl SortedIndex {
             }
         });
 
-        self.extent = match slice.next() {
-            Some(next) => Extent::Below(next.first()),
-            None => Extent::All,
-        };
+        self.extent = slice.next().map_or(Extent::All, |next| Extent::Below(next.first()));
 
         // A split reads a range's keys from the tables, so it has to wait until the whole slice is
         // in the index.

@@ -137,11 +137,8 @@ fn read_etcd_response(document: Json<'_>, visit: VisitExtracted<'_>) -> CommandR
         visit(document, Extracted::Warning(warning.into()))?;
     }
 
-    match records {
-        Some(records) => read_document(records, InputFormat::Etcd, visit),
-        // etcdctl leaves out an empty list.
-        None => Ok(()),
-    }
+    // etcdctl leaves out an empty list.
+    records.map_or(Ok(()), |records| read_document(records, InputFormat::Etcd, visit))
 }
 
 fn read_config_map(document: Json<'_>, visit: VisitExtracted<'_>) -> CommandResult {

@@ -92,10 +92,7 @@ impl<'a> BatchWriter<'a> {
         }
 
         self.tally.has_content |= !item.value.is_empty();
-        item.ttl = match (item.ttl, self.max_ttl) {
-            (Some(own), Some(max)) => Some(own.min(max)),
-            (own, max) => own.or(max),
-        };
+        item.ttl = item.ttl.into_iter().chain(self.max_ttl).min();
 
         // An item above `BATCH_BYTES` ends up alone in its batch, and so is sent by a plain PUT.
         let bytes = item.key.len() + item.value.len();

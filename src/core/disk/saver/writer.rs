@@ -132,7 +132,8 @@ impl FileWriter<'_> {
         let (node, dropped) = self.host.ask(|store, _| (store.node(), store.dirty.dropped()));
         let temporary = format!(".tmp-{node:08x}");
         let written = self.write_snapshot(&temporary, place, pace);
-        let new = remove_on_error(written, self.volume, &temporary).inspect_err(|_| {
+        let new = written.inspect_err(|_| {
+            let _ = self.volume.remove(&temporary);
             self.host.abort_flush(flushing);
         })?;
 
@@ -141,7 +142,7 @@ impl FileWriter<'_> {
         let old = own.or(place.files.map(|files| files.pair));
         let whose = if own.is_some() { Replaced::Own } else { Replaced::Others };
         let placed = self.put_in_place(new, &temporary, old, whose);
-        remove_on_error(placed, self.volume, &temporary)?;
+        placed.inspect_err(|_| _ = self.volume.remove(&temporary))?;
         self.host.with_store(&mut |store, _| store.dirty.forget_dropped(dropped));
 
         if whose == Replaced::Others {
@@ -424,12 +425,4 @@ fn remove_journals(volume: &mut dyn Volume, snapshot: &str) -> io::Result<()> {
     if_found(volume.remove(&journal_of(snapshot)))?;
     if_found(volume.remove(&next_journal_of(snapshot)))?;
     Ok(())
-}
-
-/// Passes `result` on. If that is an error, it first tries to remove the file with this name.
-fn remove_on_error<T>(result: io::Result<T>, volume: &mut dyn Volume, name: &str) -> io::Result<T> {
-    if result.is_err() {
-        let _ = volume.remove(name);
-    }
-    result
 }
