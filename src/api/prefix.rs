@@ -63,7 +63,7 @@ impl PrefixQuery {
         if page.bytes > limits.response_bytes {
             // The page has a single entry: only the first is included regardless of its size.
             let key = page.entries[0].key();
-            return Ok(too_large_alone(key, page.bytes, limits.response_bytes, position));
+            return Ok(too_large_alone(key, page.bytes, limits, position));
         }
 
         let items: Vec<_> =
@@ -72,17 +72,12 @@ impl PrefixQuery {
             Some(last) if page.has_more => self.link_to_page_after(last.key),
             _ => None,
         };
+        let now_ms = store.cluster_time_ms(wall_ms);
         Ok(Response {
             etag: Some(ETag::Position(position)),
             has_more: Some(page.has_more),
             next,
-            ..self.response_with(
-                &items,
-                page.bytes,
-                names,
-                allocate,
-                store.cluster_time_ms(wall_ms),
-            )?
+            ..self.response_with(&items, page.bytes, names, allocate, now_ms)?
         })
     }
 
@@ -119,12 +114,7 @@ impl PrefixQuery {
             if items.is_empty() && item_bytes > limits.response_bytes {
                 // With this position, the client's next poll skips the key.
                 position.count = change.number;
-                return Ok(Some(too_large_alone(
-                    item.key,
-                    item_bytes,
-                    limits.response_bytes,
-                    position,
-                )));
+                return Ok(Some(too_large_alone(item.key, item_bytes, limits, position)));
             }
 
             let is_too_long = !items.is_empty() && bytes + item_bytes > limits.for_several_keys();
@@ -183,7 +173,8 @@ impl PrefixQuery {
 }
 
 /// A 413 that says how to read the key and how to continue after it.
-fn too_large_alone(key: &str, bytes: usize, max_bytes: usize, position: Position) -> Response {
+fn too_large_alone(key: &str, bytes: usize, limits: SizeLimits, position: Position) -> Response {
+    let max_bytes = limits.response_bytes;
     let mut encoded_key = String::new();
     percent_encode(&mut encoded_key, key);
 

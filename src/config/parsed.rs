@@ -173,11 +173,8 @@ impl Config {
     pub fn own_addresses(&self) -> Vec<SocketAddr> {
         let port = self.peer_bind_addresses[0].port();
         let pod = self.pod_ip.map(|ip| SocketAddr::new(ip, port));
-        let bound = self
-            .peer_bind_addresses
-            .iter()
-            .copied()
-            .filter(|address| !address.ip().is_unspecified());
+        let is_specific = |address: &SocketAddr| !address.ip().is_unspecified();
+        let bound = self.peer_bind_addresses.iter().copied().filter(is_specific);
         pod.into_iter().chain(bound).collect()
     }
 
@@ -194,10 +191,8 @@ impl Config {
             return None;
         }
 
-        self.client_addresses
-            .iter()
-            .copied()
-            .find(|address| !address.ip().to_canonical().is_loopback())
+        let is_exposed = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
+        self.client_addresses.iter().copied().find(is_exposed)
     }
 
     /// Rejects files of tokens that would leave the map open to all, or closed to every writer.

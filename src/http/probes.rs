@@ -41,6 +41,7 @@ struct Client {
 /// Serves the listeners, which must be in non-blocking mode, until the process ends.
 pub fn serve(node: &Node, listeners: &[Socket]) {
     let requests = RequestMemory::new(REQUEST_BUDGET_BYTES);
+    let responses = &node.memory.responses;
 
     // Oldest first.
     let mut clients = VecDeque::new();
@@ -53,13 +54,8 @@ pub fn serve(node: &Node, listeners: &[Socket]) {
                 clients.pop_front();
             }
 
-            let connection = HttpConnection::new(
-                socket,
-                transport,
-                SessionId::NONE,
-                &requests,
-                &node.memory.responses,
-            );
+            let connection =
+                HttpConnection::new(socket, transport, SessionId::NONE, &requests, responses);
             clients.push_back(Client { connection, accepted_at: Instant::now() });
         }
 

@@ -177,10 +177,8 @@ impl Worker {
             // Mostly only one session is runnable, and the clock need not be read again.
             let is_slice_over = index > 0 && Instant::now() >= slice_ends;
             let is_busy = is_slice_over || !self.backlog.is_empty();
-            self.run_session(
-                self.runnable[index],
-                if is_busy { TimeSlice::Short } else { TimeSlice::Long },
-            );
+            let time_slice = if is_busy { TimeSlice::Short } else { TimeSlice::Long };
+            self.run_session(self.runnable[index], time_slice);
         }
         self.runnable.clear();
     }

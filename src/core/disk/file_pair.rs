@@ -144,13 +144,8 @@ impl FilePair {
         if let Some((journal, id)) = journal {
             pair.journal = Some(id);
             let end = &mut pair.journal_end;
-            pair.flaw = read_journal(
-                &mut journal.take(journal_bytes),
-                end,
-                &mut history,
-                visit,
-                &mut |_| Ok(()),
-            )?;
+            let journal = &mut journal.take(journal_bytes);
+            pair.flaw = read_journal(journal, end, &mut history, visit, &mut |_| Ok(()))?;
         }
         if pair.journal_end.is_empty() && pair.flaw != Some(Flaw::Damaged) {
             pair.read_stray_journal(volume, &mut history, visit)?;

@@ -202,39 +202,27 @@ fn drop_deleted_keys(
                 continue;
             }
 
-            are_files_the_same &= other.read_again(
-                volume,
-                cluster,
-                &mut only_records(|record| {
-                    if had.proves_deletion(
-                        record,
-                        history.watermarks(),
-                        Some(witness_history.watermarks()),
-                    ) {
-                        let this_version = |stored| (stored == record.version).then_some(true);
-                        with_store(&mut |store| store.mark_deleted(record, this_version));
-                    }
-                }),
-            );
+            let witness_watermarks = Some(witness_history.watermarks());
+            let mark = &mut only_records(|record| {
+                if had.proves_deletion(record, history.watermarks(), witness_watermarks) {
+                    let this_version = |stored| (stored == record.version).then_some(true);
+                    with_store(&mut |store| store.mark_deleted(record, this_version));
+                }
+            });
+            are_files_the_same &= other.read_again(volume, cluster, mark);
         }
 
         // The witness's last record for a key decides. If that is newer than the stored entry, it
         // was a tombstone whose time is over.
-        are_files_the_same &= witness.read_again(
-            volume,
-            cluster,
-            &mut only_records(|record| {
-                let older_version =
-                    |stored| (stored <= record.version).then_some(stored < record.version);
-                with_store(&mut |store| store.mark_deleted(record, older_version));
-            }),
-        );
+        let correct_mark = |record: &Entry| {
+            let older_version =
+                |stored| (stored <= record.version).then_some(stored < record.version);
+            with_store(&mut |store| store.mark_deleted(record, older_version));
+        };
+        are_files_the_same &= witness.read_again(volume, cluster, &mut only_records(correct_mark));
 
-        with_store(&mut if are_files_the_same {
-            Store::purge_marked
-        } else {
-            Store::unmark_deleted
-        });
+        let finish = if are_files_the_same { Store::purge_marked } else { Store::unmark_deleted };
+        with_store(&mut |store| finish(store));
     }
 }
 

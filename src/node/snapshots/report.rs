@@ -128,10 +128,8 @@ impl<'a> Reporter<'a> {
                 );
             }
             Notice::Absorbed(name) => {
-                log::info!(
-                    "removed {}: this pod has saved everything that was in the file",
-                    self.path(name)
-                );
+                let path = self.path(name);
+                log::info!("removed {path}: this pod has saved everything that was in the file");
             }
         }
     }

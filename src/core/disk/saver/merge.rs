@@ -142,12 +142,9 @@ struct FileEvidence {
 impl FileEvidence {
     /// Whether the store lacks the record, and not because its key was provably deleted.
     fn is_missed(&self, record: &Entry, store: &Store, wall_ms: u64) -> bool {
+        let watermarks_of_store = Some(&store.proof.watermarks);
         let was_deleted = store.entry(record.key()).is_none()
-            && self.had.proves_deletion(
-                record,
-                &self.watermarks_of_files,
-                Some(&store.proof.watermarks),
-            );
+            && self.had.proves_deletion(record, &self.watermarks_of_files, watermarks_of_store);
         !was_deleted && store.lacks(record, wall_ms)
     }
 }
