@@ -43,22 +43,13 @@ impl Representation {
         names: &PodNames,
         now_ms: u64,
     ) {
-        if self.is_object() {
-            return self.write_object(out, items, names, now_ms);
+        if !self.is_object() {
+            for item in items {
+                self.write_item(out, item, names, now_ms);
+            }
+            return;
         }
 
-        for item in items {
-            self.write_item(out, item, names, now_ms);
-        }
-    }
-
-    fn write_object(
-        self,
-        out: &mut BodyWriter,
-        items: &[KeyState<'_>],
-        names: &PodNames,
-        now_ms: u64,
-    ) {
         out.push_str("{");
         for (index, item) in items.iter().enumerate() {
             if index > 0 {

@@ -136,7 +136,7 @@ impl Client {
 }
 
 fn route(node: &Node, head: &Head<'_>, serves_metrics: bool) -> Response {
-    if !matches!(head.method, "GET" | "HEAD") {
+    if !head.is_get_or_head() {
         let refusal = Response::problem(405, "only GET and HEAD are served here");
         return Response { allow: Some("GET, HEAD"), ..refusal };
     }
@@ -144,8 +144,7 @@ fn route(node: &Node, head: &Head<'_>, serves_metrics: bool) -> Response {
         return response;
     }
 
-    let path = head.parts.path;
-    match path {
+    match head.parts.path {
         "/metrics" if serves_metrics => reports::metrics(node),
         "/problems" => list_problems(node, head),
         _ => {

@@ -13,8 +13,7 @@ const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The response to this head if it is a probe, and otherwise `None`.
 pub fn probe_response(node: &Node, head: &Head<'_>) -> Option<Response> {
-    let path = head.parts.path;
-    match (head.method, path) {
+    match (head.method, head.parts.path) {
         ("GET" | "HEAD", "/healthz") => Some(healthz()),
         ("GET" | "HEAD", "/readyz") => Some(readyz(node)),
         _ => None,

@@ -79,20 +79,6 @@ impl<'a> ApiClient<'a> {
         self.send(ClientRequest { method: "HEAD", target, headers: &[], body: &[] })
     }
 
-    pub fn put(
-        &self,
-        target: String,
-        ttl: Option<&str>,
-        value: &[u8],
-    ) -> CommandResult<ClientResponse> {
-        self.write("PUT", target, ttl, value)
-    }
-
-    /// Writes several keys: `KEY=VALUE&KEY=VALUE`, percent-encoded.
-    pub fn post_form(&self, ttl: Option<&str>, form: &str) -> CommandResult<ClientResponse> {
-        self.write("POST", "/map".to_owned(), ttl, form.as_bytes())
-    }
-
     pub fn delete(&self, target: String) -> CommandResult<ClientResponse> {
         self.write("DELETE", target, None, &[])
     }
@@ -106,7 +92,7 @@ impl<'a> ApiClient<'a> {
     }
 
     /// Sends a write with the command's `--replicas`, `--wait`, `--if-match` and `--if-absent`.
-    fn write(
+    pub fn write(
         &self,
         method: &str,
         mut target: String,

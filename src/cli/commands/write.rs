@@ -14,7 +14,7 @@ use crate::config::Config;
 
 pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
     let line = client.command_line();
-    let response = client.put(map_target([key]), line.option("ttl"), value)?;
+    let response = client.write("PUT", map_target([key]), line.option("ttl"), value)?;
     if response.status == 412 && line.has("if-absent") {
         return Err(failed(format!("{key:?} has a value already (412)")));
     }

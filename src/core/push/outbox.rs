@@ -40,12 +40,13 @@ const EXCHANGES_FOR_LINK: u8 = 2;
 const MAX_FUTILE_EXCHANGES: u8 = 2 * EXCHANGES_FOR_LINK;
 
 /// How far our updates have been pushed to each peer.
+#[derive(Default)]
 pub struct Outbox {
     /// One for each branch of the tree, the highest level first.
     cursors: Vec<Cursor>,
     /// The end of the list of updates, as of the last [`Outbox::poll_due_peers`].
     end: u64,
-    is_enabled: bool,
+    is_disabled: bool,
 }
 
 /// Records for one write to a link: at most [`FULL_PIECE_BYTES`].
@@ -108,12 +109,6 @@ struct OpenExchange {
     /// Whether pushes were waiting for a link.
     had_pending_push: bool,
     is_repair: bool,
-}
-
-impl Default for Outbox {
-    fn default() -> Self {
-        Self { cursors: Vec::new(), end: 0, is_enabled: true }
-    }
 }
 
 // Sending on links.
@@ -290,12 +285,12 @@ impl Outbox {
 impl Outbox {
     /// An outbox that never has a branch. With it, the simulator shows that rounds alone converge.
     pub fn disabled() -> Self {
-        Self { is_enabled: false, ..Self::default() }
+        Self { is_disabled: true, ..Self::default() }
     }
 
     /// Replaces the branches. Those that are unchanged keep their cursors.
     pub fn set_branches(&mut self, branches: Vec<Branch>) {
-        if !self.is_enabled {
+        if self.is_disabled {
             return;
         }
 

@@ -104,15 +104,11 @@ fn parse_map_status(words: &mut Words<'_>) -> Option<MapStatus> {
 }
 
 fn parse_left(words: &mut Words<'_>) -> Option<Extension> {
-    let address = parse_address(words.text()?)?;
-    let ago_ms = words.number()?;
-    Some(Extension::Left { address, ago_ms })
+    Some(Extension::Left { address: parse_address(words.text()?)?, ago_ms: words.number()? })
 }
 
 fn parse_keeps(words: &mut Words<'_>) -> Option<Extension> {
-    let ttl_ms = words.number()?;
-    let pod = parse_address(words.text()?)?;
-    Some(Extension::Keeps { ttl_ms, pod })
+    Some(Extension::Keeps { ttl_ms: words.number()?, pod: parse_address(words.text()?)? })
 }
 
 fn parse_size(words: &mut Words<'_>) -> Option<Size> {

@@ -33,6 +33,8 @@ impl Secrets {
     /// Reads the files that the settings name.
     pub fn load(config: &Config) -> Result<Self, ConfigError> {
         config.check_token_files()?;
+        let load_if_set =
+            |kind, path: Option<&Path>| path.map(|path| SecretFile::load(kind, path)).transpose();
 
         Ok(Self {
             keys: load_if_set(SecretKind::Key, config.key_file.as_deref())?,
@@ -88,10 +90,6 @@ impl Secrets {
     pub fn fingerprints(&self) -> Vec<String> {
         self.key_ring().iter().map(Key::fingerprint).collect()
     }
-}
-
-fn load_if_set(kind: SecretKind, path: Option<&Path>) -> Result<Option<SecretFile>, ConfigError> {
-    path.map(|path| SecretFile::load(kind, path)).transpose()
 }
 
 /// A file with one secret per line. This node uses the first secret, and accepts all of them.

@@ -28,11 +28,11 @@ pub fn import(
 
     visit_records(input, bad_journal, &mut |key, value, expires_ms| {
         record_number += 1;
-        let key = &writer.with_prefix(key);
-        let hash = hasher.hash_one(key);
+        let key = writer.with_prefix(key);
+        let hash = hasher.hash_one(&key);
         let was_imported = imported.remove(&hash);
         if was_imported {
-            writer.withdraw(key);
+            writer.withdraw(&key);
         }
 
         let ttl = expires_ms.map(time_until);
@@ -40,15 +40,10 @@ pub fn import(
         match value {
             Some(value) if !has_expired => {
                 imported.insert(hash);
-                writer.add(BatchItem {
-                    line_number: record_number,
-                    key: key.into(),
-                    value: value.into(),
-                    ttl,
-                })
+                writer.add(BatchItem { line_number: record_number, key, value: value.into(), ttl })
             }
             // `withdraw` drops only an unsent item, but the sidecar may have an earlier value.
-            _ if was_imported => writer.delete(key),
+            _ if was_imported => writer.delete(&key),
             _ => Ok(()),
         }
     })

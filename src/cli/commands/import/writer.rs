@@ -234,7 +234,7 @@ impl<'a> BatchWriter<'a> {
 
     fn send(&self, items: &[&BatchItem], ttl: Option<&str>) -> CommandResult<ClientResponse> {
         if let [item] = items {
-            return self.client.put(map_target([item.key.as_str()]), ttl, &item.value);
+            return self.client.write("PUT", map_target([item.key.as_str()]), ttl, &item.value);
         }
 
         let mut form = String::new();
@@ -244,7 +244,7 @@ impl<'a> BatchWriter<'a> {
             percent_encode(&mut form, &item.value);
             form.push('&');
         }
-        self.client.post_form(ttl, &form)
+        self.client.write("POST", "/map".to_owned(), ttl, form.as_bytes())
     }
 
     /// The index of the key in the batch, or else the index at which it belongs.
