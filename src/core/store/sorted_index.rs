@@ -103,7 +103,10 @@ impl SortedIndex {
             }
         });
 
-        self.extent = slice.next().map_or(Extent::All, |next| Extent::Below(next.first()));
+        self.extent = match slice.next() {
+            Some(next) => Extent::Below(next.first()),
+            None => Extent::All,
+        };
 
         // A split reads a range's keys from the tables, so it has to wait until the whole slice is
         // in the index.
@@ -371,11 +374,18 @@ impl<'a> Iterator for SpanIter<'a> {
             Some(value) => default.key_bytes().cmp(value.key_bytes()),
             None => Ordering::Less,
         };
-        // A value hides the default of its key.
-        if default_to_value.is_le() {
-            self.defaults = later_defaults;
+        match default_to_value {
+            Ordering::Less => {
+                self.defaults = later_defaults;
+                Some(default)
+            }
+            // A value hides the default of its key.
+            Ordering::Equal => {
+                self.defaults = later_defaults;
+                self.values.pop()
+            }
+            Ordering::Greater => self.values.pop(),
         }
-        if default_to_value.is_lt() { Some(default) } else { self.values.pop() }
     }
 }
 

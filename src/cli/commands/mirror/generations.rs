@@ -51,7 +51,9 @@ pub struct Generations {
 
 /// The link that `..data` was before. While it is open it is not freed: ext4 blanks a link when it
 /// frees it, even under a reader.
-pub type OldLink = Option<OwnedFd>;
+pub struct OldLink {
+    _open: Option<OwnedFd>,
+}
 
 impl Generations {
     /// Continues what an earlier mirror has published. Also returns the names of its files.
@@ -145,7 +147,7 @@ impl Generations {
     pub fn turn(&mut self) -> io::Result<OldLink> {
         let data = self.folder.join(DATA);
         let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let old_link = rustix::fs::open(&data, flags, Mode::empty()).ok();
+        let old_link = OldLink { _open: rustix::fs::open(&data, flags, Mode::empty()).ok() };
 
         self.number += 1;
         fs::rename(&self.staged.root, self.published().root)?;

@@ -39,7 +39,7 @@ pub(super) struct Inventory {
     examined: Vec<Examined>,
     /// When to remove the marker of damage, if there is one.
     remove_marker_ms: Option<u64>,
-    pub notices: Vec<Notice>,
+    notices: Vec<Notice>,
 }
 
 struct Examined {
@@ -194,6 +194,14 @@ impl Inventory {
             let is_problem = examined.was_current || !why.is_due_to_setting();
             is_problem.then_some((name, why))
         })
+    }
+
+    pub fn add_notice(&mut self, notice: Notice) {
+        self.notices.push(notice);
+    }
+
+    pub fn take_notices(&mut self) -> Vec<Notice> {
+        std::mem::take(&mut self.notices)
     }
 
     fn get(&self, name: &str) -> Option<&Examined> {

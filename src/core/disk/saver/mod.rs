@@ -198,7 +198,7 @@ impl Saver {
 
     /// What the saves and surveys have done since the last call.
     pub fn take_notices(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.inventory.notices)
+        self.inventory.take_notices()
     }
 
     fn write_or_follow(
@@ -319,7 +319,7 @@ impl Saver {
         *own = others.iter().find_map(|files| OwnFiles::adopt(files.pair, cluster, volume, host));
         let Some(adopted) = own else { return Err(error) };
 
-        inventory.notices.push(Notice::Claimed(adopted.pair().name()));
+        inventory.add_notice(Notice::Claimed(adopted.pair().name()));
         Ok(SaveOutcome::AppendedInstead(error))
     }
 
@@ -382,7 +382,7 @@ impl Saver {
 
         self.own = None;
         if is_by_pod {
-            self.inventory.notices.push(Notice::Displaced(name));
+            self.inventory.add_notice(Notice::Displaced(name));
             self.note_other_writer();
             self.follow(Vec::new(), host);
             host.with_store(&mut |store, _| store.dirty.restart_wait());

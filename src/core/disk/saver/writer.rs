@@ -146,7 +146,7 @@ impl FileWriter<'_> {
         self.host.with_store(&mut |store, _| store.dirty.forget_dropped(dropped));
 
         if whose == Replaced::Others {
-            self.inventory.notices.push(Notice::Claimed(place.name));
+            self.inventory.add_notice(Notice::Claimed(place.name));
         }
         Ok(())
     }
