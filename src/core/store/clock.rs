@@ -45,6 +45,7 @@ impl Clock {
             return None;
         }
 
+        debug_assert!(!self.has_reached(version) && Some(version) > current);
         self.last = own_time;
         Some(version)
     }
