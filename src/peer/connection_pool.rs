@@ -97,6 +97,8 @@ impl<C> ConnectionPool<C> {
 /// A connection that we have opened, with what its earlier exchanges have agreed on.
 pub struct Outbound {
     pub connection: Box<Connection>,
+    /// The buffer into which its exchanges read.
+    pub input: Vec<u8>,
     /// The wire version in which the next exchange begins.
     pub version: u64,
     pub push: PushSupport,
@@ -114,6 +116,7 @@ impl Outbound {
     pub fn new(connection: Box<Connection>, has_small_packets: bool) -> Self {
         Self {
             connection,
+            input: Vec::new(),
             version: *WIRE_VERSIONS.start(),
             push: PushSupport::Offered,
             watermarks_told: None,

@@ -191,11 +191,6 @@ impl EncryptedStream {
         self.session.is_reusable(keys, Instant::now())
     }
 
-    pub fn free_buffers(&mut self) {
-        self.frame = Vec::new();
-        self.call_payload = Vec::new();
-    }
-
     pub fn free_frame_above(&mut self, max_bytes: usize) {
         if self.frame.len() > max_bytes {
             self.frame = Vec::new();

@@ -65,7 +65,7 @@ pub struct PeerSocket {
     unanswered_bytes: u64,
     /// How much of that had arrived at the last look at the send queue, if there was one.
     delivered_bytes: Option<u64>,
-    /// What [`PeerSocket::peek`] has received. Reads take this first, and need no system call then.
+    /// What a peek or a short read has left over. Reads take this first, without a system call.
     read_ahead: VecDeque<u8>,
     /// The segment size, if either side has asked for small segments.
     small_segment_bytes: Option<usize>,
@@ -137,16 +137,22 @@ impl PeerSocket {
         self.set_read_timeout(timeout_ms)?;
 
         while self.read_ahead.is_empty() {
-            let mut buffer = [MaybeUninit::uninit(); READ_AHEAD_BYTES];
-            match recv(&*self.tcp, &mut buffer, RecvFlags::empty()) {
-                Ok((_, 0)) => break,
-                Ok(((received, _unused), _length)) => self.read_ahead.extend(&*received),
-                Err(Errno::INTR) => {}
+            match self.fill_read_ahead() {
+                Ok(0) => break,
+                Ok(_) | Err(Errno::INTR) => {}
                 Err(Errno::AGAIN) => return Err(timed_out("no answer within", timeout_ms)),
                 Err(error) => return Err(error.into()),
             }
         }
         Ok(self.read_ahead.front().copied())
+    }
+
+    /// Returns how many bytes have arrived; 0 if the peer has closed.
+    fn fill_read_ahead(&mut self) -> Result<usize, Errno> {
+        let mut buffer = [MaybeUninit::uninit(); READ_AHEAD_BYTES];
+        let ((received, _unused), length) = recv(&*self.tcp, &mut buffer, RecvFlags::empty())?;
+        self.read_ahead.extend(&*received);
+        Ok(length)
     }
 
     pub fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
@@ -393,7 +399,13 @@ impl Read for PeerSocket {
         let received = if self.read_ahead.is_empty() {
             self.retry(PollFlags::IN, &mut |socket, timeout_ms| {
                 socket.set_read_timeout(timeout_ms)?;
-                (&*socket.tcp).read(buffer)
+                if buffer.len() >= READ_AHEAD_BYTES {
+                    return (&*socket.tcp).read(buffer);
+                }
+
+                // One system call brings both the length of an encrypted frame and its message.
+                socket.fill_read_ahead()?;
+                socket.read_ahead.read(buffer)
             })?
         } else {
             self.read_ahead.read(buffer)?

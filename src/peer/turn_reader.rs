@@ -28,7 +28,8 @@ const INPUT_GROWTH: usize = 4;
 pub struct TurnReader<'a> {
     pub node: &'a Node,
     pub connection: &'a mut Connection,
-    input: Vec<u8>,
+    /// Outlives the reader, so that the next exchange on the connection need not allocate it.
+    input: &'a mut Vec<u8>,
     /// The part of `input` that has been received but not consumed.
     unread: Range<usize>,
     /// The messages of the current step.
@@ -42,11 +43,12 @@ pub struct TurnReader<'a> {
 }
 
 impl<'a> TurnReader<'a> {
-    pub fn new(node: &'a Node, connection: &'a mut Connection) -> Self {
+    pub fn new(node: &'a Node, connection: &'a mut Connection, input: &'a mut Vec<u8>) -> Self {
+        reset_input(input);
         Self {
             node,
             connection,
-            input: vec![0; SMALL_BUFFER_BYTES],
+            input,
             unread: 0..0,
             messages: Vec::new(),
             turn_bytes: 0,
@@ -109,11 +111,7 @@ impl<'a> TurnReader<'a> {
 
     /// Frees large buffers, and waits on the idle connection. Returns whether the peer sends more.
     pub fn wait_for_more(&mut self, timeout_ms: u64) -> bool {
-        if self.input.len() > SMALL_BUFFER_BYTES {
-            self.input = vec![0; SMALL_BUFFER_BYTES];
-        } else {
-            self.input.resize(SMALL_BUFFER_BYTES, 0);
-        }
+        reset_input(self.input);
         self.unread = 0..0;
         self.connection.free_large_buffer();
 
@@ -175,7 +173,7 @@ impl<'a> TurnReader<'a> {
             return Err(turn_too_long());
         }
 
-        let received = self.connection.receive(&mut self.input)?;
+        let received = self.connection.receive(self.input)?;
         self.message_bytes += received;
         self.turn_bytes += received;
         // An encrypted message arrives as a whole, however short the buffer is.
@@ -186,6 +184,14 @@ impl<'a> TurnReader<'a> {
         self.unread = 0..received;
         Ok(())
     }
+}
+
+/// Gives an input buffer the size that an idle connection keeps.
+pub fn reset_input(input: &mut Vec<u8>) {
+    if input.capacity() != SMALL_BUFFER_BYTES {
+        *input = Vec::with_capacity(SMALL_BUFFER_BYTES);
+    }
+    input.resize(SMALL_BUFFER_BYTES, 0);
 }
 
 fn turn_too_long() -> io::Error {
