@@ -85,6 +85,7 @@ pub struct LinkClosed;
 
 /// What is left for the host to do after it has run the loop.
 #[must_use]
+#[derive(Default)]
 pub struct Effects {
     pub calls: Vec<Call>,
     /// Set if the node has just become ready.
@@ -380,15 +381,7 @@ impl GossipLoop {
 impl Effects {
     /// Nothing to do before this time.
     fn until(next_run_ms: u64) -> Self {
-        Self {
-            calls: Vec::new(),
-            ready: None,
-            has_degraded_changed: false,
-            have_members_changed: false,
-            are_look_ups_due: false,
-            needs_change_event: false,
-            next_run_ms,
-        }
+        Self { next_run_ms, ..Self::default() }
     }
 }
 

@@ -67,8 +67,9 @@ pub enum Environment {
     Standalone,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum NameKind {
+    #[default]
     Dns,
     /// An IP address in place of a name. It never goes stale.
     Literal,
@@ -430,6 +431,7 @@ fn empty_for_ms(names: &[ServiceName], since_ms: u64) -> Option<u64> {
 }
 
 /// What is known about one name.
+#[derive(Default)]
 struct ServiceName {
     kind: NameKind,
     /// Sorted.
@@ -479,16 +481,7 @@ impl Resolution {
 
 impl ServiceName {
     fn new(kind: NameKind) -> Self {
-        Self {
-            kind,
-            addresses: Vec::new(),
-            coverage: None,
-            should_list_us: false,
-            failing_since_ms: None,
-            empty_since_ms: None,
-            looked_up_ms: 0,
-            due_ms: 0,
-        }
+        Self { kind, ..Self::default() }
     }
 
     /// Notes that a look-up has ended, and returns its answer if it has had one.
