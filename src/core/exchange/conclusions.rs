@@ -187,10 +187,8 @@ impl Conclusions<'_> {
         store.proof.version_vector.inherit(self.evidence.others_seen_by_peer());
         if let Some(revision) = closing.revision_at_hello {
             let has_watermarks = self.summary.watermarks_told.is_some();
-            store.record_seen(
-                VectorItem { node: closing.node, revision, has_watermarks },
-                self.wall_ms,
-            );
+            let seen = VectorItem { node: closing.node, revision, has_watermarks };
+            store.record_seen(seen, self.wall_ms);
 
             // In an exchange of several round trips, pushes may reach the responder after the
             // hello, so that this revision is out of date by now.

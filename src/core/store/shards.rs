@@ -31,12 +31,9 @@ pub struct Shards {
 impl Shards {
     /// No entries. A secret `seed` keeps clients from choosing keys that collide.
     pub fn new(seed: u64, max_store_bytes: u64) -> Self {
-        Self {
-            shards: (0..SHARDS).map(|_| Shard::new(seed)).collect(),
-            root: Digest::default(),
-            totals: Totals::default(),
-            compaction: Compaction::new(max_store_bytes),
-        }
+        let shards = (0..SHARDS).map(|_| Shard::new(seed)).collect();
+        let compaction = Compaction::new(max_store_bytes);
+        Self { shards, root: Digest::default(), totals: Totals::default(), compaction }
     }
 
     /// Inserts an entry whose key has this `hash`, and returns the previous one for its key.
@@ -184,12 +181,8 @@ pub struct ShardCursor {
 
 impl Shard {
     fn new(seed: u64) -> Self {
-        Self {
-            entries: HashTable::new(),
-            hasher: TableHasher::new(seed),
-            digest: Digest::default(),
-            rebuilds: 0,
-        }
+        let hasher = TableHasher::new(seed);
+        Self { entries: HashTable::new(), hasher, digest: Digest::default(), rebuilds: 0 }
     }
 
     /// Inserts an entry and returns the previous one for its key.

@@ -116,11 +116,8 @@ impl FreezeDetector {
         let epoch = self.heartbeat(uptime_ms);
         let is_first_since_freeze = std::mem::replace(listener, epoch) != epoch;
 
-        if is_first_since_freeze && epoch.has_just_begun(uptime_ms) {
-            Err(Frozen)
-        } else {
-            Ok(epoch)
-        }
+        let has_just_thawed = is_first_since_freeze && epoch.has_just_begun(uptime_ms);
+        if has_just_thawed { Err(Frozen) } else { Ok(epoch) }
     }
 
     /// Vouches for what has just been read from a connection of this epoch.

@@ -262,11 +262,8 @@ impl Members {
         }
 
         let is_first = self.members.is_empty();
-        self.note_change(if is_first {
-            TableChange::FirstAddresses
-        } else {
-            TableChange::Addresses
-        });
+        let change = if is_first { TableChange::FirstAddresses } else { TableChange::Addresses };
+        self.note_change(change);
         self.has_known_others = true;
         self.members.insert(index, member);
     }

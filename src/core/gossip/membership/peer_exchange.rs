@@ -88,11 +88,8 @@ pub(crate) fn record_peer_exchange(
     for line in exchange.other_pods().received_departures() {
         match *line {
             Extension::Left { address, ago_ms } => {
-                members.record_reported_drain(
-                    SocketAddr::new(address, peer.port()),
-                    ago_ms,
-                    now_ms,
-                );
+                let drained_pod = SocketAddr::new(address, peer.port());
+                members.record_reported_drain(drained_pod, ago_ms, now_ms);
             }
             Extension::Mixed { ago_ms } => members.departures.note_mixed(ago_ms, now_ms),
             _ => {}

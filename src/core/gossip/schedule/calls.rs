@@ -179,10 +179,8 @@ impl OpenCalls {
 
     /// How many exchanges are slow, or are expected to be.
     fn additional(&self) -> usize {
-        self.open
-            .iter()
-            .filter(|call| call.is_slow || call.prospect == Prospect::Unavailable)
-            .count()
+        let calls = self.open.iter();
+        calls.filter(|call| call.is_slow || call.prospect == Prospect::Unavailable).count()
     }
 
     /// The exchanges that are not slow.
