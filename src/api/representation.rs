@@ -106,11 +106,8 @@ impl<'a> KeyState<'a> {
 
     /// The state that a changed key has now, which may be later than the change.
     pub fn of_changed(change: &'a Change, store: &'a Store) -> Self {
-        Self {
-            key: &change.key,
-            entry: store.find_including_expired(&change.key),
-            has_expired: change.kind == ChangeKind::Expired,
-        }
+        let entry = store.find_including_expired(&change.key);
+        Self { key: &change.key, entry, has_expired: change.kind == ChangeKind::Expired }
     }
 
     /// The value, even if it has expired and only waits to be purged.

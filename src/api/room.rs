@@ -64,11 +64,8 @@ fn write_step_for_tombstones(text: &mut String, store: &Store, wall_ms: u64) {
         return write!(text, "roll out a TOMBSTONE_TTL shorter than {ttl}, or ");
     };
 
-    write!(
-        text,
-        "replace the pod at {}, whose TOMBSTONE_TTL of {ttl} holds the purge up",
-        ttl_source.pod
-    );
+    let pod = &ttl_source.pod;
+    write!(text, "replace the pod at {pod}, whose TOMBSTONE_TTL of {ttl} holds the purge up");
     let wait = match ttl_source.contact {
         Contact::Answers => return text.push_str(", or "),
         Contact::Silent { until_ms } => {

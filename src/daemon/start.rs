@@ -138,8 +138,7 @@ pub fn wait_a_heartbeat(
 fn log_start(node: &Node, listeners: &Listeners) {
     let id = node.store().node();
     log::info!(
-        "gossip-sidecar {} started: node {id:08x}, cluster {}, HTTP on {:?}, peers on {:?}",
-        VERSION,
+        "gossip-sidecar {VERSION} started: node {id:08x}, cluster {}, HTTP on {:?}, peers on {:?}",
         node.config.cluster,
         addresses(&listeners.clients),
         addresses(&listeners.peers),

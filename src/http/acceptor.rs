@@ -55,11 +55,8 @@ impl ClientAcceptor {
             poller.add(socket, token, LISTENER_EVENTS)?;
 
             let transport = Transport::of(socket)?;
-            listeners.push(Listener {
-                socket: socket.clone(),
-                transport,
-                state: ListenerState::Empty,
-            });
+            let socket = socket.clone();
+            listeners.push(Listener { socket, transport, state: ListenerState::Empty });
         }
         Ok(Self { poller, listeners, next_index: 0 })
     }

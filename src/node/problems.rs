@@ -30,18 +30,11 @@ pub fn problems(node: &Node) -> ProblemList {
     let lack_of_room = find_lack_of_room(node);
     let overdue_save =
         node.is_save_overdue.load(Relaxed).then(|| describe_overdue_save(node)).flatten();
-    let state = node.state();
+    let state = &*node.state();
     let members = &state.members;
     let uptime_ms = node.uptime_ms();
-    let inspection = Inspection {
-        node,
-        state: &state,
-        members,
-        lack_of_room,
-        clock_fault,
-        overdue_save,
-        uptime_ms,
-    };
+    let inspection =
+        Inspection { node, state, members, lack_of_room, clock_fault, overdue_save, uptime_ms };
 
     let mut list = ProblemList::default();
     for &kind in ProblemKind::ALL {

@@ -47,12 +47,8 @@ struct TcpHost {
 
 impl Links {
     pub fn new(node: Arc<Node>) -> Self {
-        Self {
-            state: Mutex::new(LinkState::new(&node)),
-            node,
-            callers: OnceLock::new(),
-            is_left_to_gossip: AtomicBool::new(false),
-        }
+        let state = Mutex::new(LinkState::new(&node));
+        Self { state, node, callers: OnceLock::new(), is_left_to_gossip: AtomicBool::new(false) }
     }
 
     /// Begins to gossip. The timers count from now, however long the snapshot took to read.
@@ -218,14 +214,9 @@ impl LinkState {
         node.has_sent_change_event.store(false, Relaxed);
         node.send_event(Event::Changed);
 
-        Self {
-            gossip: GossipLoop::new(scheduler, Outbox::default(), &mut node.state()),
-            host: TcpHost {
-                node: node.clone(),
-                connection_pool: ConnectionPool::new(),
-                frame: Vec::new(),
-            },
-        }
+        let gossip = GossipLoop::new(scheduler, Outbox::default(), &mut node.state());
+        let connection_pool = ConnectionPool::new();
+        Self { gossip, host: TcpHost { node: node.clone(), connection_pool, frame: Vec::new() } }
     }
 }
 

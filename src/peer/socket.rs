@@ -85,12 +85,8 @@ pub struct ExchangeProgress {
 
 impl ExchangeProgress {
     pub fn new(now_ms: u64) -> Self {
-        Self {
-            pace: Pace::new(now_ms),
-            first_line_awaited_since_ms: now_ms,
-            received_bytes: 0,
-            has_first_line: false,
-        }
+        let pace = Pace::new(now_ms);
+        Self { pace, first_line_awaited_since_ms: now_ms, received_bytes: 0, has_first_line: false }
     }
 }
 

@@ -123,11 +123,8 @@ impl TransferRules {
         let awaits_continue = awaits_continue(head, version)?;
 
         let asks_to_close = head.header("Connection").is_some_and(|list| has_item(&list, "close"));
-        let persistence = if asks_to_close || version == HttpVersion::Http10 {
-            Persistence::Close
-        } else {
-            Persistence::KeepAlive
-        };
+        let must_close = asks_to_close || version == HttpVersion::Http10;
+        let persistence = if must_close { Persistence::Close } else { Persistence::KeepAlive };
 
         let omits_body = head.method == "HEAD";
         Ok(Self { version, framing, persistence, awaits_continue, omits_body })

@@ -121,12 +121,8 @@ impl RequestMemory {
 
     /// An empty reservation, for the requests of one connection.
     pub fn reservation(self: &Arc<Self>, session: SessionId) -> RequestReservation {
-        RequestReservation {
-            memory: self.clone(),
-            held: Held::NOTHING,
-            ticket: self.queue.ticket(session),
-            rate: None,
-        }
+        let ticket = self.queue.ticket(session);
+        RequestReservation { memory: self.clone(), held: Held::NOTHING, ticket, rate: None }
     }
 
     pub fn used_bytes(&self) -> usize {

@@ -40,11 +40,8 @@ impl Snapshots {
         node.state().lifecycle.begin_loading();
         node.store().dirty.track(save_interval(&node.config));
 
-        let snapshots = Arc::new(Self {
-            node: node.clone(),
-            requests: Mutex::default(),
-            loading: Loading::default(),
-        });
+        let loading = Loading::default();
+        let snapshots = Arc::new(Self { node: node.clone(), requests: Mutex::default(), loading });
 
         let shared = snapshots.clone();
         supervise("snapshot", move || {
