@@ -95,8 +95,8 @@ pub struct Effects {
     pub have_members_changed: bool,
     /// Whether a look-up was brought forward, so that the resolvers must be woken.
     pub are_look_ups_due: bool,
-    /// Whether a round has dealt with the last [`Event::MapChanged`], so that the next change of the map
-    /// has to send another.
+    /// Whether a round has dealt with the last [`Event::MapChanged`], so that the next change of
+    /// the map has to send another.
     pub needs_change_event: bool,
     /// When the loop has to run again, at the latest.
     next_run_ms: u64,
