@@ -6,13 +6,13 @@ import dataclasses
 import time
 from collections.abc import Iterator
 
+from push import sidecar_systems
 from systems import (
     VALUE_BYTES,
     Connection,
     Processes,
     ask_redis,
     redis_command,
-    sidecars,
     start_redis,
     turns,
     wait_until,
@@ -35,7 +35,7 @@ class Target:
 
 def confirmed(options: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
     with Processes() as processes:
-        targets = {name: sidecar_group(processes, str(binary)) for name, binary in options.binaries.items()}
+        targets = {name: sidecar_target(start(processes, 3)[0]) for name, start in sidecar_systems(options).items()}
         targets["Redis"] = redis_group(processes)
 
         for clients in [8] if options.smoke else [1, 8, 32]:
@@ -44,10 +44,9 @@ def confirmed(options: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
                 yield f"confirmed writes, {clients} at a time, thousand/s", name, rate / 1000
 
 
-def sidecar_group(processes: Processes, binary: str) -> Target:
-    _, ips = sidecars(processes, binary, 3)
+def sidecar_target(ip: str) -> Target:
     head = f"PUT /map/k%d?replicas=2&wait=15s HTTP/1.1\r\nHost: localhost\r\nContent-Length: {VALUE_BYTES}\r\n\r\n"
-    return Target((ips[0], 8080), head.encode() + VALUE, beginning=b"HTTP/1.1 20", ending=b"\r\n\r\n")
+    return Target((ip, 8080), head.encode() + VALUE, beginning=b"HTTP/1.1 20", ending=b"\r\n\r\n")
 
 
 def redis_group(processes: Processes) -> Target:

@@ -52,12 +52,13 @@ class Report:
             return ""
 
         def cell(figure, system):
-            medians = {name: statistics.median(values) for name, values in figures[figure].items() if name in (system, *rivals)}
+            compared = [system, *(rival for rival in rivals if not rival.startswith("sidecar"))]
+            medians = {name: statistics.median(values) for name, values in figures[figure].items() if name in compared}
             if system not in medians:
                 return "–"
             best = max(medians.values()) if is_higher_better(figure) else min(medians.values())
             text = f"{number(medians[system])} {unit}"
-            return f"**{text}**" if system == "sidecar" and medians[system] != best else text
+            return f"**{text}**" if system.startswith("sidecar") and medians[system] != best else text
 
         def line(first_cell, system):
             return f"| {first_cell} | {system} | {' | '.join(cell(figure, system) for figure in figures)} |\n"
