@@ -51,7 +51,7 @@ livenessProbe:
   enabled: true
 
 readyService:
-  # A second Service, GROUP-ready, which lists only ready pods. A new pod waits until it has copied the map from one of them, so a
+  # The ready Service, GROUP-ready, lists only ready pods. A new pod waits until it has copied the map from one of them, so a
   # roll-out stalls instead of losing the map: docs/KUBERNETES.md. Turn it on, except for a DaemonSet.
   enabled: false
 

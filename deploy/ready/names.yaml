@@ -1,4 +1,4 @@
-# The field that refers to the second Service by name, as in ../component/core/names.yaml.
+# The field that refers to the ready Service by name, as in ../component/core/names.yaml.
 nameReference:
   - kind: Service
     version: v1

@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_second_service_is_mentioned_once_dns_has_caught_up_and_counts_after_five_minutes() {
+    fn an_empty_ready_service_is_mentioned_once_dns_has_caught_up_and_counts_after_five_minutes() {
         let node = lone_pod();
         assert_eq!(look_up(&node, SECOND, NotYet, 100), "");
         assert_eq!(look_up(&node, SECOND, NotYet, 134), "");
@@ -476,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn failing_look_ups_of_the_second_service_are_listed() {
+    fn failing_look_ups_of_the_ready_service_are_listed() {
         let text = look_up(&lone_pod(), SECOND, Resolution::Unknown, 0);
         assert!(text.starts_with("# dns_failing: look-ups of shop-ready fail"), "{text}");
     }

@@ -144,7 +144,7 @@ def advice(words):
 
 
 def by_kind(documents):
-    """The objects, without those of the application that have the same kind as one of ours. The second Service is "ready"."""
+    """The objects, without those of the application that have the same kind as one of ours. The ready Service is "ready"."""
     is_second = lambda it: it["kind"] == "Service" and it["metadata"]["name"].endswith("-ready")
     is_ours = lambda it: it["kind"] not in ["Service", "Pod"] or "gossip" in it["metadata"]["name"]
     return {"ready" if is_second(it) else it["kind"]: it for it in documents if is_ours(it) or is_second(it)}
@@ -291,13 +291,13 @@ def test_ready_service(chart):
         return "ready" in objects, settings_of(objects).get("READY_DNS_NAME"), sidecar_of(objects)["startupProbe"]["failureThreshold"]
 
     name = "my-shop-ready.shop.svc.cluster.local."
-    chart.same("the example has the second Service", outcome({}), (True, name, 960))
+    chart.same("the example has the ready Service", outcome({}), (True, name, 960))
     chart.same("a longer startup stays", outcome({"startupSeconds": 2000}), (True, name, 2000))
     chart.same("a longer READY_TIMEOUT is outlasted", outcome({"settings": {"READY_TIMEOUT": "20m"}}), (True, name, 1230))
     chart.same("also one in days", outcome({"settings": {"READY_TIMEOUT": "1d2h08m4s5000ms"}}), (True, name, 86400 + 7200 + 480 + 4 + 5 + 30))
 
     off = {"readyService": {"enabled": False}}
-    chart.same("without the second Service nothing of it is left", outcome(off), (False, None, 60))
+    chart.same("without the ready Service nothing of it is left", outcome(off), (False, None, 60))
     chart.same("the probe allows for a Service of the user's", outcome(off | {"settings": {"READY_DNS_NAME": "a"}}), (False, "a", 960))
 
     edge = chart.render({"clusterDomain": "edge.example", "ports": {"peer": 7000}})
@@ -603,7 +603,7 @@ def check_files():
     same("the page has the same choices", [line in PAGE for line in choices], [True] * 4)
 
     values = yaml.safe_load((ROOT / "deploy/helm/values.yaml").read_text())
-    same("the second Service is off unless it is asked for", values["readyService"], {"enabled": False})
+    same("the ready Service is off unless it is asked for", values["readyService"], {"enabled": False})
 
     schema = json.loads((ROOT / "deploy/helm/values.schema.json").read_text())
     documented = set(re.findall(r"^\| `([A-Z_]+)` \|", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))

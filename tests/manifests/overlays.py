@@ -186,11 +186,11 @@ def ready_service(documents):
 
 
 def check_ready_service(text, documents, kind, name):
-    """The second Service has this name, selects the workload's pods, and is what their sidecar asks and its probe waits for."""
+    """The ready Service has this name, selects the workload's pods, and is what their sidecar asks and its probe waits for."""
     service, owner = ready_service(documents), one(documents, kind)
     group = pod_of(owner)["metadata"]["labels"][GROUP_LABEL]
     place = {key: value for key, value in owner["metadata"].items() if key == "namespace"}
-    same(f"{text}: the second Service", service["metadata"], {"name": name, "labels": {READY_LABEL: group}, **place})
+    same(f"{text}: the ready Service", service["metadata"], {"name": name, "labels": {READY_LABEL: group}, **place})
     same(f"{text}: it selects the group", service["spec"]["selector"], {GROUP_LABEL: group})
     same(f"{text}: the sidecar looks it up", settings_of(owner)["READY_DNS_NAME"], f"{name}.prod.svc.cluster.local.")
 
@@ -198,7 +198,7 @@ def check_ready_service(text, documents, kind, name):
     same(f"{text}: the probe allows 16 minutes", ("exec" in probe, probe["periodSeconds"] * probe["failureThreshold"]), (True, 960))
 
 
-def test_the_second_service_follows_the_workload():
+def test_the_ready_service_follows_the_workload():
     for kind, components in READY_COMPONENTS_FOR.items():
         for metadata, fields, name in [
             ({}, {}, "shop-ready"),
@@ -218,10 +218,10 @@ def test_the_second_service_follows_the_workload():
             same(f"{text}: the other variables keep their positions", after[: len(before)], before)
 
     documents = render([workload(name="x" * 56)], ["component", "ready"])
-    same("the second Service fits with the longest name", len(ready_service(documents)["metadata"]["name"]) <= 63, True)
+    same("the ready Service fits with the longest name", len(ready_service(documents)["metadata"]["name"]) <= 63, True)
 
 
-def test_the_second_service_goes_with_the_other_components():
+def test_the_ready_service_goes_with_the_other_components():
     for kind, (component, ready) in READY_COMPONENTS_FOR.items():
         for others in [["encryption", "snapshots"], ["mesh", "snapshots/claim"]]:
             for order in itertools.permutations([ready, *folders_for(kind, *others)]):
@@ -229,7 +229,7 @@ def test_the_second_service_goes_with_the_other_components():
                 check_ready_service(" and ".join(order), documents, kind, "new-shop-ready")
 
 
-def test_the_second_service_is_added_to_a_base():
+def test_the_ready_service_is_added_to_a_base():
     base = render([workload()], ["component"], namePrefix="new-")
     pod = pod_of(one(base, "Deployment"))
     pod["metadata"]["labels"][GROUP_LABEL] = "shared"
@@ -243,7 +243,7 @@ def test_the_second_service_is_added_to_a_base():
     same("the base's init container stays", migrate, init_container(workload(), "migrate"))
 
 
-def test_the_second_service_goes_with_patches():
+def test_the_ready_service_goes_with_patches():
     def names(documents, kind="Deployment"):
         settings = settings_of(one(documents, kind))
         return [settings["SERVICE_DNS_NAME"], settings["READY_DNS_NAME"]]
@@ -261,7 +261,7 @@ def test_the_second_service_goes_with_patches():
     for kind, components in READY_COMPONENTS_FOR.items():
         documents = render([workload(kind, "my-shop.v2")], components, patches=for_names)
         check_ready_service(f"the documented patch for a {kind} with a dot", documents, kind, "my-shop-v2-ready")
-        same("it renames the first Service too", names(documents, kind)[0], "my-shop-v2-gossip.prod.svc.cluster.local.")
+        same("it renames the gossip Service too", names(documents, kind)[0], "my-shop-v2-gossip.prod.svc.cluster.local.")
 
         documents = render([workload(kind)], components, patches=[DOMAIN_PATCH], namePrefix="new-")
         expected = ["new-shop-gossip.prod.svc.edge.example.", "new-shop-ready.prod.svc.edge.example."]

@@ -203,6 +203,7 @@ fn released_addresses_still_exist() {
         "docs/ENCRYPTION.md",
         "docs/HELM.md",
         "docs/KUBERNETES.md#the-network-policy",
+        "docs/KUBERNETES.md#the-second-service",
         "docs/KUBERNETES.md#when-a-roll-out-stalls",
         "docs/METRICS.md",
         "docs/RELIABILITY.md",
@@ -229,7 +230,7 @@ fn assert_target_exists(page: &Path, target: &str) {
     }
 }
 
-/// The headings of a page, as links name them.
+/// The headings of a page, as links name them, and the anchors that keep their former names.
 fn headings(page: &Path) -> Vec<String> {
     let text = fs::read_to_string(page).unwrap();
     let titles =
@@ -239,5 +240,6 @@ fn headings(page: &Path) -> Vec<String> {
         kept.collect::<String>().to_lowercase().replace(' ', "-")
     };
 
-    titles.map(to_anchor).collect()
+    let former = text.lines().filter_map(|line| line.strip_prefix("<a id=\"")?.split('"').next());
+    titles.chain(former).map(to_anchor).collect()
 }

@@ -104,8 +104,8 @@ RELEASE = tuple(map(int, yaml.safe_load((OLD / "deploy/helm/Chart.yaml").read_te
 if RELEASE >= (0, 4, 0):
     VALUES |= {
         "not enabled": {"enabled": False},
-        "a second Service": {"readyService": {"enabled": True}},
-        "a second Service of the user's": {"settings": {"READY_DNS_NAME": "other-ready"}},
+        "a ready Service": {"readyService": {"enabled": True}},
+        "a ready Service of the user's": {"settings": {"READY_DNS_NAME": "other-ready"}},
         "another platform": {
             "namespaceOverride": "edge",
             "securityContext": {"runAsUser": "", "runAsGroup": 1000},

@@ -31,7 +31,7 @@ What the other templates share. All templates take the context of the chart that
 {{- include "gossip-sidecar.name" . }}.$(MY_POD_NAMESPACE).svc.{{ (index .Values "gossip-sidecar").clusterDomain }}.
 {{- end -}}
 
-{{/* The name of the second Service, which lists only the pods that are serving. It is no longer than the first's. */}}
+{{/* The name of the ready Service, which lists only the pods that are serving. It is no longer than the gossip Service's. */}}
 {{- define "gossip-sidecar.readyName" -}}
 {{- include "gossip-sidecar.group" . }}-ready
 {{- end -}}

@@ -86,7 +86,7 @@ def one_of_three_nodes_dies(group):
     group.await_ready_pods(3)
     group.await_further_writes()
     text = f"Kubernetes has noticed after {noticed_secs:.0f} s, and replicas=ready succeeds after {time.monotonic() - cut:.0f} s"
-    group.check(dead_address in group.dns_answer().addresses, text, "but the first Service does not list the dead pod")
+    group.check(dead_address in group.dns_answer().addresses, text, "but the gossip Service does not list the dead pod")
 
     check_unconfirmed_by_all(group)
     check_advice(group)

@@ -9,7 +9,7 @@ use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
 use gossip_sidecar::Cause;
 
-/// The index of the second Service among the DNS names.
+/// The index of the ready Service among the DNS names.
 const READY_NAME: usize = 1;
 
 fn degraded_causes(simulator: &Simulator) -> Vec<Option<Cause>> {
@@ -177,7 +177,7 @@ fn a_file_that_a_degraded_pod_has_saved_keeps_that_state_until_it_ends() {
 }
 
 #[test]
-fn a_failing_second_service_holds_nobody_back_once_all_pods_have_answered() {
+fn a_failing_ready_service_holds_nobody_back_once_all_pods_have_answered() {
     for fault in [DnsFault::Error, DnsFault::Silence] {
         let mut simulator = Simulator::new(settings(1, true));
         simulator.dns_faults[READY_NAME] = Some(fault);
@@ -192,7 +192,7 @@ fn a_failing_second_service_holds_nobody_back_once_all_pods_have_answered() {
 }
 
 #[test]
-fn a_pod_that_the_second_service_listed_last_still_holds_back() {
+fn a_pod_that_the_ready_service_listed_last_still_holds_back() {
     let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
     let pod = simulator.join();
     simulator.nodes[pod].cached_answer = Some(vec![address_of(pod)]);

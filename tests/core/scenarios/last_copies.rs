@@ -236,7 +236,7 @@ fn draw_settings(seed: u64, draw: &mut Rng) -> Settings {
 
 /// Replaces all pods of a group, perhaps during a fault. It requires:
 ///
-/// - Without a fault nothing is lost, nor while the second Service can stall the replacement.
+/// - Without a fault nothing is lost, nor while the ready Service can stall the replacement.
 /// - If the map is lost, every remaining pod says so.
 /// - If the new pods could reach the map, none says so two minutes later.
 fn replace_pods(seed: u64, tally: &mut Tally) {

@@ -1,4 +1,4 @@
-//! Roll-outs whose new pods cannot reach the old ones, and pods on machines that die. A second
+//! Roll-outs whose new pods cannot reach the old ones, and pods on machines that die. The ready
 //! Service, which lists the pods that Kubernetes takes for serving, tells the two apart.
 
 use super::{SECOND_US, Tally, draw_event, swarm, swarm_from_env};
@@ -118,7 +118,7 @@ fn a_swarm_of_hindered_roll_outs_loses_nothing() {
 }
 
 #[test]
-fn a_first_start_is_as_quick_with_the_second_service_and_degrades_no_pod() {
+fn a_first_start_is_as_quick_with_the_ready_service_and_degrades_no_pod() {
     for (nodes, dns_lag_us) in [(1, 0), (3, 0), (1, SECOND_US), (3, SECOND_US)] {
         let [without_us, with_us] = [false, true].map(|has_ready_service| {
             let settings = Settings { nodes: 0, dns_lag_us, ..settings(1, has_ready_service) };
@@ -189,7 +189,7 @@ fn nobody_waits_for_longer_than_15_minutes() {
 }
 
 #[test]
-fn without_the_second_service_a_pod_is_degraded_until_it_has_reached_an_old_one() {
+fn without_the_ready_service_a_pod_is_degraded_until_it_has_reached_an_old_one() {
     for is_dns_silent in [false, true] {
         let mut simulator = serving(settings(1, false));
         let pods = [(); 2].map(|()| simulator.join());
@@ -391,7 +391,7 @@ fn a_guest_is_no_replica() {
 }
 
 #[test]
-fn the_second_service_is_looked_up_as_often_as_the_first() {
+fn the_ready_service_is_looked_up_as_often_as_the_gossip_service() {
     let [without, with] = [false, true].map(|has_ready_service| {
         let mut simulator = serving(settings(1, has_ready_service));
         let before = simulator.counters.look_ups;

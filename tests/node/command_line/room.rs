@@ -146,7 +146,7 @@ fn a_pod_without_room_for_the_values_stalls_and_says_why_unless_it_is_told_not_t
     let stalled = start_small(1, ("GUEST", "false"));
     stalled.wait_for_log("whose MAX_STORE_BYTES is 64.0 MiB, do not fit into this pod");
 
-    // The second Service holds this pod back too, but neither DNS nor a timeout would help it.
+    // The ready Service holds this pod back too, but neither DNS nor a timeout would help it.
     let held_back = start_small(4, ("READY_DNS_NAME", &addresses.list_of(&[0])));
     held_back.wait_for_log("do not fit into this pod");
     let problems = held_back.problems();

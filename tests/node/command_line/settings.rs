@@ -97,7 +97,7 @@ fn an_invalid_setting_ends_the_start_with_a_valid_example() {
 }
 
 #[test]
-fn a_ready_timeout_beside_the_second_service_is_a_warning_and_no_problem() {
+fn a_ready_timeout_beside_the_ready_service_is_a_warning_and_no_problem() {
     let both = [("READY_TIMEOUT", "10s"), ("READY_DNS_NAME", "127.0.0.1:1")];
     let warning = "READY_TIMEOUT is set, so new pods do not wait for the pods in READY_DNS_NAME";
     assert_accepted(&both[..1]);

@@ -13,7 +13,7 @@ use gossip_sidecar::api::ReplicaCount::{self, All, AtLeast, Ready};
 /// A few round trips, and less than the time after which a call counts as slow.
 const AT_ONCE_US: u64 = 40_000;
 
-/// A running group whose DNS cache never shows a change of the first Service.
+/// A running group whose DNS cache never shows a change of the gossip Service.
 fn behind_stale_dns(settings: Settings) -> Simulator {
     let mut simulator = Group::new(settings).simulator;
     let addresses: Vec<u32> = simulator.live().map(|pod| pod as u32).collect();
@@ -470,7 +470,7 @@ fn a_listed_pod_that_is_stalled_for_room_blocks_only_writes_to_all() {
 
 #[test]
 fn a_pod_without_room_that_serves_all_the_same_is_awaited() {
-    // The second Service lists nobody, and so holds nobody back.
+    // The ready Service lists nobody, and so holds nobody back.
     let mut simulator = Simulator::new(usual_settings(0, 3));
     simulator.freeze_serving_pods();
     simulator.run_for(2 * CACHE_US);

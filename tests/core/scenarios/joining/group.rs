@@ -10,7 +10,7 @@ use fastrand::Rng;
 use gossip_sidecar::api::ReplicaCount;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For how long the second Service may list a pod that has died, caches included.
+/// For how long the ready Service may list a pod that has died, caches included.
 pub const DEAD_BUT_READY_US: u64 = 45 * SECOND_US + CACHE_US;
 
 /// For how long DNS may not show a change: the cache, and a margin.
@@ -366,7 +366,7 @@ impl Group {
             is_recent && call.pods.contains(&pod) && call.pods.contains(&write.writer)
         });
 
-        // The simulator itself demands the write of a pod that the second Service lists.
+        // The simulator itself demands the write of a pod that the ready Service lists.
         let excuse = if self.split_until_us.is_some() {
             excuses::SPLIT
         } else if self.cut_off == Some(pod) || self.cut_off == Some(write.writer) {
