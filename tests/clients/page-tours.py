@@ -32,12 +32,20 @@ BROKEN_NAMES = """[...document.querySelectorAll('h1, dd, li, nav > *, .name, .po
     return range.getBoundingClientRect().height > 1.5 * parseFloat(getComputedStyle(element).lineHeight);
 }).map(element => element.textContent)"""
 
+# What is drawn at the right end of the chart's last label, in a font too wide for the label's column.
+END_OF_WIDE_LABEL = """(label => {
+    label.style.fontSize = '14px';
+    label.scrollIntoView();
+    const box = label.getBoundingClientRect();
+    return document.elementFromPoint(box.right - 2, box.top + box.height / 2).textContent;
+})(document.querySelector('svg text:last-of-type'))"""
+
 
 def picture(browser):
     """The front page down to its peers, for the README."""
     browser.emulate(PICTURE_PX, "light")
     browser.open(URL)
-    assert_same(browser.texts("h2"), ["Folders", "Latest writes", "Peers", "Propagation delay"])
+    assert_same(browser.texts("h2"), ["Folders and keys", "Latest writes", "Peers", "Propagation delay"])
 
     height = browser.evaluate("Math.round([...document.querySelectorAll('h2')].pop().getBoundingClientRect().top)")
     browser.screenshot(f"{SHOTS}/page.png", height)
@@ -133,6 +141,9 @@ def widths(browser):
                 assert_same(browser.evaluate(BROKEN_NAMES), [])
                 assert_same(browser.evaluate("getComputedStyle(document.body).backgroundColor"), paper)
                 browser.screenshot(f"{SHOTS}/{name}-{scheme}-{width}.png")
+
+    browser.open(URL)
+    assert_same(browser.evaluate(END_OF_WIDE_LABEL), ">10 s")
 
     # With a worse style, the same questions find both faults.
     browser.open(f"{URL}/?key={LONG_KEY}")

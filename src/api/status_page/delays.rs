@@ -94,7 +94,7 @@ fn label(bucket: usize) -> String {
         Some(bound_ms) if bucket == 0 => format!("{bound_ms} ms"),
         Some(bound_ms @ ..1_000) => bound_ms.to_string(),
         Some(&bound_ms) => format!("{} s", format_seconds(Duration::from_millis(bound_ms))),
-        None => "more".to_owned(),
+        None => format!("&gt;{}", label(bucket - 1)),
     }
 }
 

@@ -36,7 +36,7 @@ const NONE: &str = "<p>There are none.</p>\n";
 
 /// Appends the names of the first folders and keys of the top level.
 pub fn write_top_level(out: &mut String, store: Option<IndexedStore<'_>>, wall_ms: u64) {
-    out.push_str("<h2>Folders</h2>\n");
+    out.push_str("<h2>Folders and keys</h2>\n");
     let Some(store) = store else { return out.push_str(NOT_CAUGHT_UP) };
 
     let top_level = Listing { separator: Some(SEPARATOR.to_owned()), ..Listing::default() };

@@ -107,7 +107,8 @@ fn a_large_folder_buries_no_other_and_the_latest_writes_come_first() {
     assert_eq!(node.request("DELETE", "/map/gone/1", &[]).status, 204);
 
     let front = page(&node, "");
-    assert_eq!(labels(between(&front, "<h2>Folders</h2>", "</ul>")), ["cart/", "flags/", "motd"]);
+    let top_level = labels(between(&front, "<h2>Folders and keys</h2>", "</ul>"));
+    assert_eq!(top_level, ["cart/", "flags/", "motd"]);
 
     let latest = labels(between(&front, "<h2>Latest writes</h2>", "</table>"));
     assert_eq!((&latest[..2], latest.len()), (&["cart/007", "motd"][..], 12));
