@@ -166,7 +166,7 @@ def a_running_group_without_a_key_moves_to_the_readmes_install(group):
 
     group.write("kustomization.yaml", yaml_block("README.md", "components:"))
     group.apply()
-    group.shell(block("docs/internals/VERSIONS.md", "kubectl delete networkpolicy").splitlines()[0])
+    group.shell(block("docs/UPGRADING.md", "kubectl delete networkpolicy").splitlines()[0])
 
     group.check(not policies(group), "the old policy is gone", policies(group))
     group.check_health("moved")
