@@ -203,7 +203,7 @@ def check_logins(group):
 def check_logins_in_full_map(group):
     logins = logins_recipe()
     first, second, _ = clients = [Client(pod.url) for pod in group.pods]
-    promised = int(re.search(r"4 MiB bear ([\d ]+) log-ins", PAGE)[1].replace(" ", ""))
+    promised = int(re.search(r"4 MiB holds ([\d ]+) sessions", PAGE)[1].replace(" ", ""))
 
     count = 0
     while not (status := error_status(logins.log_in, first, str(count), "u" * 36)):

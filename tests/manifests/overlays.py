@@ -1,9 +1,15 @@
 """The components of deploy/ in kustomizations as users write them: what is ours lands beside the workload, and nothing else changes.
 
-Usage: tests/manifests/overlays.py    Needs PyYAML, and kubectl or kustomize. The last line is the verdict: "overlays: N passed, N failed".
+Usage: tests/manifests/overlays.py    Needs PyYAML, git, and kubectl or kustomize.
+The last line is the verdict: "overlays: N passed, N failed".
 """
 
 import itertools
+import os
+import re
+import shutil
+import tempfile
+from pathlib import Path
 
 import yaml
 from application import (
@@ -15,14 +21,18 @@ from application import (
     workload,
 )
 from harness import ROOT
+from harness.commands import run
 from harness.manifests import (
+    KUSTOMIZE,
     init_container,
     kustomize,
     layer,
+    objects_in,
     pod_of,
     selects,
     settings_of,
 )
+from harness.pages import block
 from harness.report import run_tests, same, suite, tests_in
 
 READY_LABEL = "gossip-sidecar/ready-of"
@@ -280,6 +290,79 @@ def test_documented_patches_apply_to_every_kind():
 
             expected = settings_of(unpatched) | {variable["name"]: variable["value"]}
             same(f"the documented patch of {variable['name']} applies to a {kind}", settings_of(patched), expected)
+
+
+def test_the_components_come_from_a_git_url():
+    [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "README.md").read_text())
+    components = re.findall(r"/deploy/(\S+)", block("README.md", "components:"))
+    given = workload(labels={"gossip-sidecar/role": "main"})
+
+    # The project may be an unpacked archive, so the test makes its own repository.
+    with tempfile.TemporaryDirectory() as top:
+        clean = {"PATH": os.environ["PATH"], "HOME": top}
+        repository = Path(top, Path(remote).name)
+        shutil.copytree(ROOT / "deploy", repository / "deploy")
+        for command in ["init", "add .", "-c user.name=test -c user.email=test@example.com commit -m deploy", "tag REF"]:
+            run("git", *command.split(), cwd=repository, env=clean)
+
+        urls = [f"file://{repository}{rest.replace('sidecar', it)}" for it in components]
+        Path(top, "shop.yaml").write_text(yaml.safe_dump(given))
+        Path(top, "kustomization.yaml").write_text(yaml.safe_dump({"resources": ["shop.yaml"], "components": urls}))
+        found = objects_in(run(*KUSTOMIZE, top, env=clean))
+
+    same("the README's components render from a git URL as from a clone", found, render([given], components))
+
+
+def test_each_overlay_gets_its_own_key():
+    def fields_for(name):
+        text = block("docs/ENCRYPTION.md", "secretGenerator:").replace("dev", name)
+        return yaml.safe_load(text.replace("files: [gossip.keys]", f"literals: [gossip.keys={name}]")) | {"nameSuffix": f"-{name}"}
+
+    # The components may be listed in the base or in the overlay.
+    given = [workload(name="my-shop")]
+    dev = kustomize(layer(given, ["sidecar"]), layer(**fields_for("dev")))
+    prod = kustomize(layer(given), layer([], ["sidecar"], **fields_for("prod")))
+
+    for name, own, other in [("dev", dev, prod), ("prod", prod, dev)]:
+        [volume] = pod_of(one(own, "Deployment"))["spec"]["volumes"]
+        secrets = [volume["secret"]["secretName"], one(own, "Secret")["metadata"]["name"]]
+        same(f"{name} mounts its own Secret", secrets, [f"my-shop-gossip-{name}"] * 2)
+        same("and its Services list only its own pods", [count_services(own, one(it, "Deployment")) for it in [own, other]], [2, 0])
+
+
+def count_services(documents, selected):
+    """How many Services select the pods of this workload."""
+    return sum(selects({"matchLabels": it["spec"]["selector"]}, selected) for it in documents if it["kind"] == "Service")
+
+
+def test_a_label_from_the_base_stays_out_of_the_services():
+    for place, layers, expected in [
+        ("beside the components", [layer([workload()], ["sidecar"], commonLabels={"app": "shop"})], 0),
+        ("in a base", [layer([workload()], commonLabels={"app": "shop"}), layer([], ["sidecar"])], 2),
+    ]:
+        documents = kustomize(*layers)
+        primary = one(documents, "Deployment")
+        pod_of(primary)["metadata"]["labels"]["app"] = "shop-primary"
+        same(f"commonLabels {place}: Services that select a pod which Flagger has relabelled", count_services(documents, primary), expected)
+
+
+def test_patches_of_the_applications_init_container():
+    def naming(*names):
+        pod = {"initContainers": [{"name": name} for name in names]}
+        return {"kind": "Deployment", "metadata": {"name": "any"}, "spec": {"template": {"spec": pod}}}
+
+    def order(patch, beside=(), outside=()):
+        patches = [{"target": {"kind": "Deployment"}, "patch": yaml.safe_dump(patch)}]
+        documents = kustomize(layer([workload()], beside, patches=patches), layer([], outside))
+        return [it["name"] for it in pod_of(one(documents, "Deployment"))["spec"]["initContainers"]]
+
+    right = ["gossip-sidecar", "migrate"]
+    same("a patch moves the container that it names ahead of the sidecar", order(naming("migrate"), beside=["sidecar"]), right[::-1])
+    same("unless it names the sidecar first", order(naming(*right), beside=["sidecar"]), right)
+
+    whole_list = [{"op": "add", "path": "/spec/template/spec/initContainers", "value": [{"name": "migrate"}]}]
+    same("a patch of the whole list removes the sidecar", order(whole_list, beside=["sidecar"]), ["migrate"])
+    same("unless an overlay lists the components", order(whole_list, outside=["sidecar"]), right)
 
 
 def test_each_variant_has_its_own_budget():

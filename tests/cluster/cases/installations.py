@@ -203,7 +203,7 @@ def a_second_deployment_joins_the_group(group):
         label_pods(deployment, "worker")
 
     group.edit(become_worker)
-    group.customize(**yaml_block("docs/internals/MANIFESTS.md", "gossip-sidecar/service: my-shop-gossip"))
+    group.customize(**yaml_block("deploy/README.md", "gossip-sidecar/service: my-shop-gossip"))
     group.workload = "deployment/worker"
     group.apply()
 
