@@ -215,7 +215,7 @@ pub const SETTINGS: [Setting; 37] = [
     Setting {
         name: "GOSSIP_LOG_FORMAT",
         default: "logfmt",
-        help: "logfmt, or json for collectors that take plain text on standard error for errors",
+        help: "logfmt or json; use json if your log collector marks every line as an error",
     },
     Setting {
         name: "LOG_CHANGES",
