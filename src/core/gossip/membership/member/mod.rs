@@ -229,7 +229,7 @@ impl Member {
     }
 
     /// Whether our last call succeeded.
-    pub fn is_alive(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         self.health.has_responded_since(0)
     }
 
@@ -239,7 +239,7 @@ impl Member {
     }
 
     /// Whether our last call failed, and nothing has been heard of the peer since.
-    pub fn is_suspect(&self) -> bool {
+    pub(crate) fn is_suspect(&self) -> bool {
         self.is_failing() && self.plan.back_off().has_begun()
     }
 
@@ -248,11 +248,11 @@ impl Member {
         self.process().map(|process| process.node)
     }
 
-    pub fn is_load_balanced(&self) -> bool {
+    pub(crate) fn is_load_balanced(&self) -> bool {
         self.process.is_some() && self.balancing.is_balanced()
     }
 
-    pub fn is_draining(&self) -> bool {
+    pub(crate) fn is_draining(&self) -> bool {
         match &self.process {
             Some(process) => process.is_draining || (self.is_said_to_drain && self.is_failing()),
             None => self.is_said_to_drain,
@@ -261,33 +261,33 @@ impl Member {
 
     /// Whether the member is a guest: it says `draining`, and DNS does not list it. A pod that DNS
     /// has dropped during its drain looks the same, and is as good as gone.
-    pub fn is_guest(&self) -> bool {
+    pub(crate) fn is_guest(&self) -> bool {
         !self.is_listed && self.is_draining()
     }
 
     /// Whether the member fails to respond, or is about to exit.
-    pub fn is_unavailable(&self) -> bool {
+    pub(crate) fn is_unavailable(&self) -> bool {
         self.is_failing() || self.is_draining()
     }
 
     /// Like [`Self::is_unavailable`], but a failure does not count if the member has called since.
-    pub fn seems_gone(&self) -> bool {
+    pub(crate) fn seems_gone(&self) -> bool {
         self.is_suspect() || self.is_draining()
     }
 
     /// The member's process, if our last successful call brought us all that the process had.
-    pub fn fetched_process(&self) -> Option<&Process> {
+    pub(crate) fn fetched_process(&self) -> Option<&Process> {
         self.process().filter(|process| process.has_given_all)
     }
 
     /// Whether the member responds, and has nothing that we lack.
-    pub fn is_compared(&self) -> bool {
+    pub(crate) fn is_compared(&self) -> bool {
         self.is_alive() && self.fetched_process().is_some()
     }
 
     /// Whether the member may have keys that this node would never get if the member left now. A
     /// pod that has drained without ever answering us has handed its keys to other pods.
-    pub fn is_missed(&self) -> bool {
+    pub(crate) fn is_missed(&self) -> bool {
         let may_have_keys = match &self.process {
             Some(process) => !process.has_given_all,
             None => !self.is_said_to_drain,
@@ -296,22 +296,22 @@ impl Member {
     }
 
     /// The member's process, if it responds and is not draining.
-    pub fn staying_process(&self) -> Option<&Process> {
+    pub(crate) fn staying_process(&self) -> Option<&Process> {
         self.process().filter(|process| self.is_alive() && !process.is_draining)
     }
 
     /// The member's process, if it stays and holds entries for which this node has no room.
-    pub fn process_with_excess(&self) -> Option<&Process> {
+    pub(crate) fn process_with_excess(&self) -> Option<&Process> {
         self.staying_process().filter(|process| process.is_in_stalemate() && !process.has_given_all)
     }
 
     /// Whether the member stays, and has said in our last call that it is full.
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.staying_process().is_some_and(|process| process.is_full)
     }
 
     /// Whether the peer can be relied on to pass pushes on. A peer that was never called can.
-    pub fn may_forward(&self) -> bool {
+    pub(crate) fn may_forward(&self) -> bool {
         self.tree.may_forward() && !self.is_failing() && !self.is_said_to_drain
     }
 }
