@@ -48,6 +48,10 @@ def addresses(pods):
     return {pod["status"]["podIP"] for pod in pods}
 
 
+def parse_export(text):
+    return {record["key"]: record["value"] for record in map(json.loads, text.splitlines())}
+
+
 class Group:
     """The folder holds the example's deployment.yaml and the README's kustomization.yaml, without encryption. This repository lies beside it."""
 
@@ -238,8 +242,7 @@ class Group:
     # --- checks ---
 
     def map_of(self, pod):
-        records = map(json.loads, self.sidecar("export", pod=pod).splitlines())
-        return {record["key"]: record["value"] for record in records}
+        return parse_export(self.sidecar("export", pod=pod))
 
     def latecomers(self):
         """The applications that started after the landmark was written, and whether each found it."""

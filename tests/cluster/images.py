@@ -56,9 +56,10 @@ def make_all(binary, releases):
     for release in releases:
         make_sidecar(release.version, release.binary)
 
-    shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr", "nc", "wget"]}
+    shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr", "nc", "wget", "mv", "date"]}
     make(["pause:1"], shell, ["sleep", "inf"], user="65535")
     make(["mesh:1"], shell | {"/mesh": SCRIPTS / "mesh.sh"} | with_libraries("/sbin/ip", shutil.which("ip")), ["/mesh"])
+    make([f"{REGISTRY}/my-backup:1"], shell | {"/gossip-sidecar": binary}, ["sh"])
 
     # The examples' applications, and the placeholder of k8s-deploy.yaml.
     names = [f"{REGISTRY}/{name}" for name in ["my-shop:7", "my-queue:3", "my-agent:3"]] + ["registry.k8s.io/pause:3.10"]

@@ -10,9 +10,10 @@ from cases.changes import await_fresh_answer
 from cases.existing_workloads import JOB
 from cases.installations import create_key, label_pods, write_blue_and_green
 from cases.surroundings import end_job_with_groups_label
-from group import addresses
+from group import addresses, parse_export
 from harness import ROOT
 from harness.pages import block
+from project import yaml_block
 from waits import until
 
 REPLICAS = {"my-shop": 2, "my-worker": 1}
@@ -74,22 +75,31 @@ def install(group):
     group.set_landmark()
 
 
-def back_up(group):
-    """Runs the supplied Job with `export` as its program, and returns the map that it has printed."""
+def supplied_job(group):
+    """Returns the Job, its pod's spec, and the container of its program."""
     job = yaml.safe_load((group.repository / JOB).read_text())
     pod = job["spec"]["template"]["spec"]
     pod.update(group.rack.placement)
     [program] = pod["containers"]
-    program["args"] = ["export", "--server", "localhost:4747"]
 
     # A second try must not hide a failure of the first.
     job["spec"]["backoffLimit"] = 0
+    return job, pod, program
 
-    group.create(job)
+
+def await_jobs(group):
     group.kubectl("wait", "--for=condition=complete", "jobs", "--all", "--timeout=-1s")
 
-    lines = group.kubectl("logs", f"job/{job['metadata']['name']}", "-c", program["name"]).splitlines()
-    return {record["key"]: record["value"] for record in map(json.loads, lines)}
+
+def back_up(group):
+    """Runs the supplied Job with `export` as its program, and returns the map that it has printed."""
+    job, _, program = supplied_job(group)
+    program["args"] = ["export", "--server", "localhost:4747"]
+
+    group.create(job)
+    await_jobs(group)
+
+    return parse_export(group.kubectl("logs", f"job/{job['metadata']['name']}", "-c", program["name"]))
 
 
 @case("application", ci=True, dns_cache=True, nodes=1, domain="edge.example")
@@ -112,6 +122,49 @@ def the_readme_for_a_whole_application_in_another_domain(group):
     group.check(not missing, f"a backup straight after the roll-out has all {len(acknowledged)} writes", sorted(missing)[:5])
 
     group.check_health("both Deployments have rolled")
+    check_database(group, database)
+
+
+def run_on_schedule(group, job):
+    """Makes a CronJob of the Job, and suspends the schedule after the first run."""
+    spec = {"schedule": "* * * * *", "jobTemplate": {"spec": job["spec"]}}
+    group.create(job | {"kind": "CronJob", "spec": spec})
+    until("the schedule to start a Job", lambda: group.get("jobs", "apis/batch/v1"))
+
+    group.create(job | {"kind": "CronJob", "spec": spec | {"suspend": True}})
+    await_jobs(group)
+
+
+@case("application-backup", dns_cache=True)
+def the_scheduled_backup_and_its_restore(group):
+    database = prepare(group)
+    install(group)
+
+    volume = group.folder / "backup"
+    group.shell("mkdir backup; chown 65532 backup")
+
+    job, pod, program = supplied_job(group)
+    pod["volumes"].append({"name": "backup", "hostPath": {"path": str(volume), "type": "Directory"}})
+    del program["args"]
+    program.update(yaml_block("docs/OPERATIONS.md", "my-backup"))
+
+    acknowledged = writes.acknowledged(group.namespace)
+    run_on_schedule(group, job)
+
+    [file] = volume.iterdir()
+    missing = acknowledged.items() - parse_export(file.read_text()).items()
+    group.check(not missing, f"the CronJob's file has all {len(acknowledged)} writes", sorted(missing)[:5])
+
+    group.sidecar("del", "landmark")
+    until("the deletion to spread", lambda: not any("landmark" in group.map_of(it) for it in group.pods()))
+
+    [restore] = re.findall(r"`(/gossip-sidecar import .*FILE)`", (ROOT / "docs/OPERATIONS.md").read_text())
+    program["command"][-1] = restore.replace("FILE", file.name)
+    group.create(job)
+    await_jobs(group)
+
+    until("the deleted key to return", lambda: not group.failures_of("get", "landmark"))
+    group.check_health("the backup is restored")
     check_database(group, database)
 
 
