@@ -7,6 +7,7 @@ and returns how many operations that made. It makes at least one.
 import contextlib
 import itertools
 import selectors
+import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterable
@@ -213,11 +214,24 @@ def following(pod: int, count: int = 1, keys: int = 1) -> Workload:
     return prepare
 
 
+def run_command(command: list[str], text: bytes) -> subprocess.CompletedProcess[bytes]:
+    """An alarm ends a command that hangs. With a `timeout`, Python would poll for the exit, and add 1 ms to many measurements."""
+    def give_up(*_: object) -> None:
+        raise TimeoutError(f"{command} still runs after {RESPONSE_LIMIT_S} s")
+
+    signal.signal(signal.SIGALRM, give_up)
+    signal.alarm(RESPONSE_LIMIT_S)
+    try:
+        return subprocess.run(command, input=text, capture_output=True, check=False)
+    finally:
+        signal.alarm(0)
+
+
 def commanding(*words: str, lines: int, text: bytes = b"") -> Workload:
     """The binary's own command line, which has to print at least so many lines. `text` is its input."""
     def step(pods: Pods) -> None:
         command = [str(pods.binary), *words, "--server", f"{pods.ips[0]}:{PORT}"]
-        result = subprocess.run(command, input=text, capture_output=True, timeout=RESPONSE_LIMIT_S, check=False)
+        result = run_command(command, text)
         if result.returncode != 0 or result.stdout.count(b"\n") < lines:
             raise WrongResponse(f"`{words[0]}` printed too little, or failed with {result.returncode}: {result.stderr!r}")
 
