@@ -210,6 +210,9 @@ class Group:
     def await_ready_pods(self, count):
         until(f"{count} ready pods, and no other", lambda: list(map(is_ready, self.pods())) == [True] * count)
 
+    def await_jobs(self):
+        self.kubectl("wait", "--for=condition=complete", "jobs", "--all", "--timeout=-1s")
+
     def scale(self, count):
         self.kubectl("scale", self.workload, f"--replicas={count}")
         self.await_ready_pods(count)

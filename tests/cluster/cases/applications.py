@@ -87,17 +87,13 @@ def supplied_job(group):
     return job, pod, program
 
 
-def await_jobs(group):
-    group.kubectl("wait", "--for=condition=complete", "jobs", "--all", "--timeout=-1s")
-
-
 def back_up(group):
     """Runs the supplied Job with `export` as its program, and returns the map that it has printed."""
     job, _, program = supplied_job(group)
     program["args"] = ["export", "--server", "localhost:4747"]
 
     group.create(job)
-    await_jobs(group)
+    group.await_jobs()
 
     return parse_export(group.kubectl("logs", f"job/{job['metadata']['name']}", "-c", program["name"]))
 
@@ -132,7 +128,7 @@ def run_on_schedule(group, job):
     until("the schedule to start a Job", lambda: group.get("jobs", "apis/batch/v1"))
 
     group.create(job | {"kind": "CronJob", "spec": spec | {"suspend": True}})
-    await_jobs(group)
+    group.await_jobs()
 
 
 @case("application-backup", dns_cache=True)
@@ -161,7 +157,7 @@ def the_scheduled_backup_and_its_restore(group):
     [restore] = re.findall(r"`(/gossip-sidecar import .*FILE)`", (ROOT / "docs/OPERATIONS.md").read_text())
     program["command"][-1] = restore.replace("FILE", file.name)
     group.create(job)
-    await_jobs(group)
+    group.await_jobs()
 
     until("the deleted key to return", lambda: not group.failures_of("get", "landmark"))
     group.check_health("the backup is restored")

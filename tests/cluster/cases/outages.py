@@ -158,7 +158,7 @@ def a_job_does_not_release_a_stalled_roll_out(group):
     reached = addresses(old for old in old_pods for pod in [new_pod, guest] if can_reach(group, pod, old))
     group.check(not reached, "neither of them reaches an old pod", reached)
 
-    group.kubectl("wait", "--for=condition=complete", "jobs", "--all", "--timeout=-1s")
+    group.await_jobs()
     group.check(not is_sidecar_ready(group, new_pod), f"the new pod is not ready after a Job of {JOB_SECS} s", "it is")
     check_serving(group, old_pods, 3)
 
