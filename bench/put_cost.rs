@@ -3,7 +3,7 @@
 //! `cargo run --release --example put_cost` overwrites 10 000 keys of 12 bytes round after round,
 //! in both maps in turn, and prints the medians of the rounds.
 
-use gossip_sidecar::{Limits, Put, Store};
+use gossip_sidecar::internals::core::store::{Limits, Put, Store};
 use std::collections::HashMap;
 use std::hint::black_box;
 use std::time::Instant;

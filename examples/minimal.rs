@@ -24,11 +24,13 @@
 //! one bad request can crash `tiny_http`. For that reason this program serves HTTP on loopback only.
 //! It refuses to start with a setting for keys, tokens or snapshots.
 
-use gossip_sidecar::{
-    Discovery, Drain, DrainPhase, Environment, Epoch, Exchange, ExchangeKind, Failure,
-    FreezeDetector, GossipState, HEARTBEAT_MS, Limits, Message, NameKind, Next, NodeSettings, Now,
-    Put, ReadyTimeout, Resolution, Store, is_cluster_name, is_own_address,
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Next};
+use gossip_sidecar::internals::core::gossip::{
+    Discovery, Drain, DrainPhase, Environment, Epoch, Failure, FreezeDetector, GossipState,
+    HEARTBEAT_MS, NameKind, NodeSettings, Now, ReadyTimeout, Resolution, is_own_address,
 };
+use gossip_sidecar::internals::core::store::{Limits, Put, Store};
+use gossip_sidecar::internals::core::wire::{Message, is_cluster_name};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::error::Error;
 use std::io::{BufRead, BufReader, Write};

@@ -6,10 +6,11 @@
 #[path = "core/support.rs"]
 mod support;
 
-use gossip_sidecar::{
-    Bucket, Entry, Exchange, ExchangeKind, Fresh, KnownToHave, Limits, Merged, Message, Next, Put,
-    Store, Version, write_record,
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Fresh, Next};
+use gossip_sidecar::internals::core::store::{
+    Bucket, Entry, KnownToHave, Limits, Merged, Put, Store, Version,
 };
+use gossip_sidecar::internals::core::wire::{Message, write_record};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
 use std::io::{Read, Write};

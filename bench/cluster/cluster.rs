@@ -5,7 +5,7 @@ use crate::harness::listen_settings;
 use crate::harness::process::Process;
 use crate::harness::wait::poll;
 use gossip_sidecar::client::map_target;
-use gossip_sidecar::encryption::Key;
+use gossip_sidecar::internals::node::Key;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;

@@ -2,7 +2,7 @@
 
 use crate::plan::Plan;
 use crate::simulator::{Counters, Settings, Simulator};
-use gossip_sidecar::dns_lag_ms;
+use gossip_sidecar::internals::core::gossip::dns_lag_ms;
 use std::time::Instant;
 
 /// Limits in simulated time.

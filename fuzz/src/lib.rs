@@ -1,6 +1,6 @@
 //! What the targets share: measured memory, and the invariants of a store.
 
-use gossip_sidecar::{
+use gossip_sidecar::internals::core::store::{
     Digest, ENTRY_OVERHEAD_BYTES, EPHEMERAL_GRACE_MS, EXPIRY_OVERHEAD_BYTES, Entry, EntryState,
     Item, Limits, SHARDS, Store, key_hash,
 };

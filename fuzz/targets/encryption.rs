@@ -4,9 +4,10 @@
 //! one. Also, the same messages are read from a connection however its bytes are split into pieces.
 #![no_main]
 
-use gossip_sidecar::encryption::{
-    Key, LENGTH_BYTES, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, MAX_PAYLOAD_BYTES, Session,
-    message_length, read_message,
+use gossip_sidecar::internals::node::Key;
+use gossip_sidecar::internals::peer::encryption::{
+    LENGTH_BYTES, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, MAX_PAYLOAD_BYTES, Session, message_length,
+    read_message,
 };
 use libfuzzer_sys::fuzz_target;
 use std::io::{self, ErrorKind, Read};

@@ -3,12 +3,15 @@
 //! The first byte of the input chooses our side (see `Scene`), and the rest is what the peer sends.
 #![no_main]
 
-use gossip_sidecar::push::PushReader;
-use gossip_sidecar::{
-    Entry, Exchange, ExchangeKind, ExchangeParams, FULL_TURN_BYTES, Fresh, KnownToHave,
-    MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, MAX_TURNS, MapStatus, Message, Next, PushSupport,
-    ResponderTrust, Store, Summary, Version, WIRE_VERSIONS,
+use gossip_sidecar::internals::core::exchange::{
+    Exchange, ExchangeKind, ExchangeParams, FULL_TURN_BYTES, Fresh, MAX_TURNS, Next, PushSupport,
+    ResponderTrust, Summary,
 };
+use gossip_sidecar::internals::core::push::PushReader;
+use gossip_sidecar::internals::core::store::{
+    END_OF_TIME_MS, Entry, KnownToHave, MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, Store, Version,
+};
+use gossip_sidecar::internals::core::wire::{MapStatus, Message, WIRE_VERSIONS};
 use gossip_sidecar_fuzz::{
     TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store,
 };
@@ -78,7 +81,7 @@ fn params(is_isolated: bool) -> ExchangeParams {
         cluster: "default".into(),
         uptime_ms: 0,
         is_isolated,
-        confirmed_up_to: Some(Version::new(gossip_sidecar::END_OF_TIME_MS, 0, 0)),
+        confirmed_up_to: Some(Version::new(END_OF_TIME_MS, 0, 0)),
         tombstone_ttl_ms: TOMBSTONE_TTL_MS,
         map_status: if is_isolated { MapStatus::Starting } else { MapStatus::Whole },
         trust: ResponderTrust::Trusted,

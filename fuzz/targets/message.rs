@@ -2,7 +2,7 @@
 //! bytes arrived, and takes memory only in proportion to them.
 #![no_main]
 
-use gossip_sidecar::{MAX_LINE_BYTES, Message, ReadError};
+use gossip_sidecar::internals::core::wire::{MAX_LINE_BYTES, Message, ReadError};
 use gossip_sidecar_fuzz::peak_bytes;
 use libfuzzer_sys::fuzz_target;
 use std::io::BufReader;

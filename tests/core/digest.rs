@@ -2,7 +2,7 @@
 //! salts them anew, which keeps such stores from looking equal for ever.
 
 use crate::support::{WALL_MS, contents, exchange, store_with, value, values};
-use gossip_sidecar::{Item, Store, Version, key_hash};
+use gossip_sidecar::internals::core::store::{Item, Store, Version, key_hash};
 use std::collections::HashMap;
 
 /// How many versions of one key to search. Among this many, about eight pairs have fingerprints

@@ -10,10 +10,12 @@ use crate::simulator::subscriber::fold;
 use crate::simulator::{Feeds, Subscriber};
 use crate::support::sized;
 use fastrand::Rng;
-use gossip_sidecar::api::{
+use gossip_sidecar::internals::api::{
     ETag, Feed, FeedStep, Listing, Position, PrefixQuery, Representation, Response, SizeLimits,
 };
-use gossip_sidecar::{Defaults, Limits, Merged, Scope, Sleeper, Store, Topic, WakeAt};
+use gossip_sidecar::internals::core::store::{
+    Defaults, Limits, Merged, Scope, Sleeper, Store, Topic, WakeAt,
+};
 use std::collections::BTreeMap;
 
 const START_MS: u64 = 1_700_000_000_000;

@@ -10,13 +10,15 @@ use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, keys_in,
     member, new_rejoin, params_at, store, store_with, tombstone, value, values,
 };
-use gossip_sidecar::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
-use gossip_sidecar::group::LoneLookUps;
-use gossip_sidecar::{
-    Bucket, Completeness, ExchangeParams, Limits, MAX_CLOCK_LEAD_MS, MAX_PENDING, MapStatus,
-    Members, NodeRevision, Rejoin, SHARDS, SaveInterval, Store, Summary, USUAL_TOMBSTONE_TTL_MS,
-    Version,
+use gossip_sidecar::internals::core::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
+use gossip_sidecar::internals::core::exchange::{
+    Completeness, ExchangeParams, MAX_PENDING, Summary,
 };
+use gossip_sidecar::internals::core::gossip::{Members, Rejoin, group::LoneLookUps};
+use gossip_sidecar::internals::core::store::{
+    Bucket, Limits, MAX_CLOCK_LEAD_MS, NodeRevision, SHARDS, SaveInterval, Store, Version,
+};
+use gossip_sidecar::internals::core::wire::{MapStatus, USUAL_TOMBSTONE_TTL_MS};
 
 /// A node that has started from a snapshot.
 struct Restored {

@@ -5,7 +5,9 @@
 //! which then shows the whole table.
 
 use crate::support::*;
-use gossip_sidecar::{Bucket, ExchangeParams, RECENT_FOR_MS, Store, WIRE_VERSIONS, key_hash};
+use gossip_sidecar::internals::core::exchange::ExchangeParams;
+use gossip_sidecar::internals::core::store::{Bucket, RECENT_FOR_MS, Store, key_hash};
+use gossip_sidecar::internals::core::wire::WIRE_VERSIONS;
 use std::fmt::Write;
 
 /// The most payload of an exchange between equal stores, both ways.

@@ -15,7 +15,7 @@ use crate::target::Target;
 use crate::wire::{Faults, Link, Wire};
 use crate::{http, machine};
 use gossip_sidecar::client::map_target;
-use gossip_sidecar::encryption::Key;
+use gossip_sidecar::internals::node::Key;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr};

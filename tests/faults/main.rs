@@ -168,7 +168,7 @@ fn clean_leftovers() {
 /// A flag that SIGTERM and SIGINT set. It ends all waits, so that everything is removed in order.
 fn watch_signals() -> Arc<AtomicBool> {
     let interrupted = Arc::<AtomicBool>::default();
-    match gossip_sidecar::Signals::new() {
+    match gossip_sidecar::internals::sys::Signals::new() {
         Err(error) => eprintln!("faults: signals are not handled: {error}"),
         Ok(signals) => {
             let interrupted = interrupted.clone();

@@ -9,8 +9,10 @@ mod server;
 mod cluster_domain;
 
 use crate::support::{eventually, free_port, fresh_ips, same, wait_until};
-use gossip_sidecar::Resolution::{self, Complete, NotYet, Truncated, Unconfirmed, Unknown};
-use gossip_sidecar::{Platform, Resolver};
+use gossip_sidecar::internals::core::gossip::Resolution::{
+    self, Complete, NotYet, Truncated, Unconfirmed, Unknown,
+};
+use gossip_sidecar::internals::peer::{Platform, Resolver};
 use server::Answer::{self, Addresses, NoData, NoSuchName, Refused, ServerFailure, Silence};
 use server::{Dns, Query};
 use std::io::{Cursor, Read};

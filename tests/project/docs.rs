@@ -1,7 +1,7 @@
 //! The documents say what the program does.
 
-use gossip_sidecar::SETTINGS;
-use gossip_sidecar::api::ProblemKind;
+use gossip_sidecar::internals::api::ProblemKind;
+use gossip_sidecar::internals::config::SETTINGS;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn changed_keys(store: &Store, seen: u64) -> Vec<String> {
-        let all = crate::Scope { prefix: String::new(), changed_only: false };
+        let all = crate::core::store::Scope { prefix: String::new(), changed_only: false };
         store.changes.since(seen, &all).unwrap().map(|change| change.key.to_string()).collect()
     }
 

@@ -5,9 +5,9 @@ use crate::support::{
     FRESH, WALL_MS, call, contents, exchange_as, isolated_member, member, seen, store, store_with,
     values,
 };
-use gossip_sidecar::{
-    Bucket, Exchange, ExchangeParams, MapStatus, Message, Next, Refusal, ResponderTrust,
-};
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next, ResponderTrust};
+use gossip_sidecar::internals::core::store::Bucket;
+use gossip_sidecar::internals::core::wire::{MapStatus, Message, Refusal};
 
 #[test]
 fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {

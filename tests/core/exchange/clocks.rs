@@ -3,7 +3,9 @@
 
 use super::{hello, turn};
 use crate::support::{FRESH, WALL_MS, call, member, store};
-use gossip_sidecar::{Exchange, MAX_CLOCK_AGE_MS, Message};
+use gossip_sidecar::internals::core::exchange::Exchange;
+use gossip_sidecar::internals::core::store::MAX_CLOCK_AGE_MS;
+use gossip_sidecar::internals::core::wire::Message;
 
 /// The offset that an initiator measures if a responder reports `ahead_ms`, `took_ms` after the
 /// hello.

@@ -3,7 +3,8 @@
 use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, member, store, store_with, values,
 };
-use gossip_sidecar::{ExchangeParams, MapStatus};
+use gossip_sidecar::internals::core::exchange::ExchangeParams;
+use gossip_sidecar::internals::core::wire::MapStatus;
 use std::ops::ControlFlow;
 
 #[test]

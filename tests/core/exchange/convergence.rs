@@ -5,10 +5,11 @@ use crate::support::{
     FRESH, WALL_MS, assert_consistent, contents, exchange, exchange_with, fixed_seed, freshest,
     keys_in, member, store, store_with, values,
 };
-use gossip_sidecar::{
-    Bucket, END_OF_TIME_MS, Exchange, KnownToHave, MAX_LISTED_ENTRIES, Message, Next, Put,
-    RECENT_FOR_MS, key_hash,
+use gossip_sidecar::internals::core::exchange::{Exchange, MAX_LISTED_ENTRIES, Next};
+use gossip_sidecar::internals::core::store::{
+    Bucket, END_OF_TIME_MS, KnownToHave, Put, RECENT_FOR_MS, key_hash,
 };
+use gossip_sidecar::internals::core::wire::Message;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::ops::ControlFlow;

@@ -6,7 +6,7 @@ use crate::support::{
     COLLIDING, WALL_MS, call, contents, exchange, freshest, keys_in, member, store_with, tombstone,
     value, values,
 };
-use gossip_sidecar::{Bucket, Entry, Item, Store, Version, key_hash};
+use gossip_sidecar::internals::core::store::{Bucket, Entry, Item, Store, Version, key_hash};
 
 fn fingerprint(record: &Entry) -> u64 {
     Item { hash: key_hash(record.key()), version: record.version }.fingerprint()

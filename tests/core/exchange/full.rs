@@ -4,9 +4,9 @@ use crate::support::{
     WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, member,
     seen, store, store_with, value, values,
 };
-use gossip_sidecar::{
-    Entry, ExchangeParams, Limits, MAX_PENDING, Merged, Outcome, Store, Summary, Version,
-};
+use gossip_sidecar::internals::core::exchange::{ExchangeParams, MAX_PENDING, Summary};
+use gossip_sidecar::internals::core::gossip::Outcome;
+use gossip_sidecar::internals::core::store::{Entry, Limits, Merged, Store, Version};
 
 const LIMITS: Limits = Limits { max_store_bytes: 10_000, tombstone_ttl_ms: u64::MAX / 2 };
 

@@ -5,10 +5,11 @@ use crate::support::{
     FRESH, WALL_MS, assert_consistent, call, contents, exchange, fixed_seed, freshest, member,
     tombstone, value,
 };
-use gossip_sidecar::{
-    Bucket, END_OF_TIME_MS, Exchange, FULL_TURN_BYTES, Item, MAX_LINE_ITEMS, Message, Next,
-    NodeRevision, Refusal, SHARD_DEPTH, Store, Subtree, Version, key_hash,
+use gossip_sidecar::internals::core::exchange::{Exchange, FULL_TURN_BYTES, Next};
+use gossip_sidecar::internals::core::store::{
+    Bucket, END_OF_TIME_MS, Item, NodeRevision, SHARD_DEPTH, Store, Version, key_hash,
 };
+use gossip_sidecar::internals::core::wire::{MAX_LINE_ITEMS, Message, Refusal, Subtree};
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use std::net::IpAddr;

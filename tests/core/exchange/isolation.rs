@@ -9,10 +9,11 @@ use crate::support::{
     fixed_seed, freshest, isolated_member, keys_in, member, seen, store, store_with, tombstone,
     value, values,
 };
-use gossip_sidecar::{
-    Bucket, Entry, Exchange, ExchangeParams, FULL_TURN_BYTES, Limits, MAX_CLOCK_LEAD_MS, Merged,
-    Message, Next, NodeRevision, Store, Version, key_hash,
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, FULL_TURN_BYTES, Next};
+use gossip_sidecar::internals::core::store::{
+    Bucket, Entry, Item, Limits, MAX_CLOCK_LEAD_MS, Merged, NodeRevision, Store, Version, key_hash,
 };
+use gossip_sidecar::internals::core::wire::Message;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use std::ops::ControlFlow;
@@ -306,7 +307,7 @@ fn a_peer_asks_for_what_an_isolated_node_may_have_to_drop() {
     let mut peer = store_with(2, &values("key", 3));
     let mut responder = Exchange::respond(member());
     let hash = key_hash("lone");
-    let item = gossip_sidecar::Item { hash, version: before("lone").version };
+    let item = Item { hash, version: before("lone").version };
 
     for message in [hello(1), Message::Isolated(1), Message::List(Bucket::ROOT, vec![item])] {
         assert_eq!(responder.receive(&mut peer, message, FRESH, WALL_MS), Ok(Next::Listen));

@@ -6,11 +6,12 @@
 use crate::support::{
     FRESH, Outcome, WALL_MS, contents, finish_exchange, member, store_with, values,
 };
-use gossip_sidecar::PushSupport::{self, Agreed, Offered};
-use gossip_sidecar::{
-    Exchange, ExchangeKind, ExchangeParams, KnownToHave, Message, Next, PushAgreement, Refusal,
-    Store,
+use gossip_sidecar::internals::core::exchange::{
+    Exchange, ExchangeKind, ExchangeParams, Next, PushAgreement,
+    PushSupport::{self, Agreed, Offered},
 };
+use gossip_sidecar::internals::core::store::{KnownToHave, Store};
+use gossip_sidecar::internals::core::wire::{Message, Refusal};
 use std::ops::ControlFlow::Continue;
 
 fn speaking(version: u64, push: PushSupport) -> ExchangeParams {

@@ -3,7 +3,9 @@
 use crate::support::{
     WALL_MS, exchange_as, isolated_member, member, store, store_with, value, values,
 };
-use gossip_sidecar::{ExchangeParams, MapStatus, Version};
+use gossip_sidecar::internals::core::exchange::ExchangeParams;
+use gossip_sidecar::internals::core::store::Version;
+use gossip_sidecar::internals::core::wire::MapStatus;
 
 #[test]
 fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first_exchange() {

@@ -8,10 +8,11 @@ use crate::support::{
     FRESH, Outcome, WALL_MS, call, contents, exchange, exchange_as, exchange_knowing,
     isolated_member, member, store_with, tombstone, value, values,
 };
-use gossip_sidecar::{
-    Exchange, KnownToHave, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, Message, Next,
-    ONE_PACKET_BYTES, RECENT_FOR_MS, Refusal, Store, Version,
+use gossip_sidecar::internals::core::exchange::{Exchange, Next, ONE_PACKET_BYTES};
+use gossip_sidecar::internals::core::store::{
+    KnownToHave, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, RECENT_FOR_MS, Store, Version,
 };
+use gossip_sidecar::internals::core::wire::{Message, Refusal};
 
 /// Two stores with the same thousand entries.
 fn pair() -> (Store, Store) {

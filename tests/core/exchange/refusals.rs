@@ -2,9 +2,9 @@
 
 use super::{hello, turn};
 use crate::support::{FRESH, WALL_MS, call, contents, member, store, store_with, value, values};
-use gossip_sidecar::{
-    Bucket, Exchange, ExchangeParams, FAN_OUT, Message, Next, Refusal, Subtree, Version,
-};
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next};
+use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Version};
+use gossip_sidecar::internals::core::wire::{Message, Refusal, Subtree};
 
 #[test]
 fn every_message_before_the_hello_is_refused() {

@@ -9,10 +9,10 @@ use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, isolated_member, member, new_rejoin, params_at,
     seen, store, store_with, tombstone, value, values,
 };
-use gossip_sidecar::group::LoneLookUps;
-use gossip_sidecar::{
-    ExchangeParams, Limits, MAX_VECTOR_ITEMS, Members, NodeRevision, SaveInterval, Store, Summary,
-    Version,
+use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
+use gossip_sidecar::internals::core::gossip::{Members, group::LoneLookUps};
+use gossip_sidecar::internals::core::store::{
+    Limits, MAX_VECTOR_ITEMS, NodeRevision, SaveInterval, Store, Version,
 };
 use std::ops::ControlFlow;
 

@@ -1,7 +1,9 @@
 //! Large records never hold up small ones.
 
 use crate::support::{FRESH, WALL_MS, call, exchange, member, store, store_with, value, values};
-use gossip_sidecar::{Bucket, Entry, FULL_TURN_BYTES, Message, Next};
+use gossip_sidecar::internals::core::exchange::{FULL_TURN_BYTES, Next};
+use gossip_sidecar::internals::core::store::{Bucket, Entry};
+use gossip_sidecar::internals::core::wire::Message;
 
 /// Three records of `large_bytes` each, and twenty small ones.
 fn mixed(large_bytes: usize) -> Vec<Entry> {

@@ -2,7 +2,9 @@
 
 use super::written;
 use crate::support::{Outcome, WALL_MS, exchange_as, member, store_with, tombstone, value, values};
-use gossip_sidecar::{Entry, ExchangeParams, MapStatus, Store, Version};
+use gossip_sidecar::internals::core::exchange::ExchangeParams;
+use gossip_sidecar::internals::core::store::{Entry, Store, Version};
+use gossip_sidecar::internals::core::wire::MapStatus;
 
 /// Compares with a file of the project; `BLESS=1` writes that file first.
 fn assert_file(path: &str, said: &[u8]) {

@@ -5,11 +5,12 @@ use crate::support::{
     Contents, FRESH, WALL_MS, assert_consistent, call, contents, exchange, freshest, has_all,
     keys_in, member, store, store_with, value, values,
 };
-use gossip_sidecar::{
-    Bucket, Entry, Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_LINE_ITEMS,
-    MAX_PENDING, MAX_TURN_OVERRUN_BYTES, MAX_TURNS, Message, Next, Placement, Refusal, SHARDS,
-    Step, Version, key_hash,
+use gossip_sidecar::internals::core::exchange::{
+    Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_PENDING,
+    MAX_TURN_OVERRUN_BYTES, MAX_TURNS, Next,
 };
+use gossip_sidecar::internals::core::store::{Bucket, Entry, Item, SHARDS, Version, key_hash};
+use gossip_sidecar::internals::core::wire::{MAX_LINE_ITEMS, Message, Placement, Refusal, Step};
 
 /// An allowance for the lines around a value.
 const FRAMING_BYTES: usize = 200;
@@ -181,7 +182,7 @@ fn a_turn_takes_a_limited_number_of_tasks() {
             let bucket = Bucket::of(number << 44, 5);
             let count = (MAX_PENDING + beyond - listed).min(MAX_LINE_ITEMS);
             let version = values("version", 1)[0].version;
-            let item = |rest| gossip_sidecar::Item { hash: bucket.first() + rest + 1, version };
+            let item = |rest| Item { hash: bucket.first() + rest + 1, version };
             let items = (0..count as u64).map(item).collect();
             let list = Message::List(bucket, items);
             assert_eq!(responder.receive(&mut ours, list, FRESH, WALL_MS), Ok(Next::Listen));

@@ -3,9 +3,10 @@
 use crate::support::{
     FRESH, Outcome, WALL_MS, call, exchange_as, member, store, store_with, values,
 };
-use gossip_sidecar::{
-    Entry, Exchange, ExchangeParams, Limits, MAX_LINE_BYTES, Message, Next, ReadError, Refusal,
-    Store, USUAL_TOMBSTONE_TTL_MS, Version,
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next};
+use gossip_sidecar::internals::core::store::{Entry, Limits, Store, Version};
+use gossip_sidecar::internals::core::wire::{
+    MAX_LINE_BYTES, Message, ReadError, Refusal, USUAL_TOMBSTONE_TTL_MS,
 };
 
 /// Four exchanges on one connection, with a responder of this highest version and tombstone TTL.

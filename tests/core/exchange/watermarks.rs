@@ -3,7 +3,8 @@
 //! In these tests the holder is away with a login, and the reporter lacks the login afterwards.
 
 use crate::support::{WALL_MS, exchange, exchange_as, isolated_member, member, seen};
-use gossip_sidecar::{ExchangeParams, Limits, Merged, Store, VectorItem};
+use gossip_sidecar::internals::core::exchange::ExchangeParams;
+use gossip_sidecar::internals::core::store::{Limits, Merged, Store, VectorItem};
 
 const DAY_MS: u64 = 86_400_000;
 const LOGIN_TTL_MS: u64 = 30 * DAY_MS;

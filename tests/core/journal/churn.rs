@@ -6,8 +6,9 @@ use super::volume_sharers::{Locks, Sharers};
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{seeds, sized, tombstone, value};
 use fastrand::Rng;
-use gossip_sidecar::disk::{SaveInterval, SaveReason};
-use gossip_sidecar::{Entry, Limits, Merged, USUAL_TOMBSTONE_TTL_MS, Version};
+use gossip_sidecar::internals::core::disk::{SaveInterval, SaveReason};
+use gossip_sidecar::internals::core::store::{Entry, Limits, Merged, Version};
+use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 
 const LIMITS: Limits = Limits { max_store_bytes: 30_000, tombstone_ttl_ms: 2_000 };
 

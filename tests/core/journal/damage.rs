@@ -5,7 +5,9 @@ use super::{let_witness_see_all, rejoin};
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, exchange, sized, store};
 use fastrand::Rng;
-use gossip_sidecar::disk::{BadJournal, Rejection, SaveReason, Volume, read_records};
+use gossip_sidecar::internals::core::disk::{
+    BadJournal, Rejection, SaveReason, Volume, read_records,
+};
 use std::collections::BTreeMap;
 
 type Values = BTreeMap<String, Vec<u8>>;

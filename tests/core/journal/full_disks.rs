@@ -4,7 +4,7 @@ use super::let_witness_see_all;
 use super::pod::{JOURNAL, Pod, SNAPSHOT};
 use crate::support::{WALL_MS, exchange, seeds, sized, store};
 use fastrand::Rng;
-use gossip_sidecar::disk::{SaveOutcome, SaveReason};
+use gossip_sidecar::internals::core::disk::{SaveOutcome, SaveReason};
 
 const AMPLE_BYTES: u64 = 1 << 30;
 

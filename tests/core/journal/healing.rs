@@ -6,8 +6,8 @@ use super::sharing::{FEW_SECONDS_MS, FORGETFUL, OWN};
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
 use crate::support::{seen, sized};
 use fastrand::Rng;
-use gossip_sidecar::Limits;
-use gossip_sidecar::disk::{Rejection, SaveOutcome, SaveReason, Volume};
+use gossip_sidecar::internals::core::disk::{Rejection, SaveOutcome, SaveReason, Volume};
+use gossip_sidecar::internals::core::store::Limits;
 
 fn keys(pod: &Pod) -> Vec<String> {
     pod.values().into_keys().collect()

@@ -17,8 +17,8 @@ mod sharing_at_random;
 mod races;
 
 use crate::support::{WALL_MS, exchange, exchange_as, member, params_at, store};
-use gossip_sidecar::disk::{SaveInterval, SaveReason};
-use gossip_sidecar::{Entry, Merged, Store, Version};
+use gossip_sidecar::internals::core::disk::{SaveInterval, SaveReason};
+use gossip_sidecar::internals::core::store::{Entry, Merged, Store, Version};
 use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 
 /// Has the witness call the pod until it has all entries and has seen the pod's latest revision.

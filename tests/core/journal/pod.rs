@@ -3,10 +3,12 @@
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL_MS, assert_consistent, new_rejoin};
 use fastrand::Rng;
-use gossip_sidecar::disk::{
+use gossip_sidecar::internals::core::disk::{
     Notice, SaveInterval, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock, restore,
 };
-use gossip_sidecar::{Limits, NodeRevision, Rejoin, SHARDS, Store, USUAL_TOMBSTONE_TTL_MS};
+use gossip_sidecar::internals::core::gossip::Rejoin;
+use gossip_sidecar::internals::core::store::{Limits, NodeRevision, SHARDS, Store};
+use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 use std::collections::BTreeMap;
 use std::io;
 

@@ -3,7 +3,7 @@
 use super::pod::{JOURNAL, Pod, SNAPSHOT};
 use crate::support::{WALL_MS, exchange, seeds, sized, store};
 use fastrand::Rng;
-use gossip_sidecar::disk::SaveReason;
+use gossip_sidecar::internals::core::disk::SaveReason;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;

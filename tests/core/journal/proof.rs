@@ -3,8 +3,8 @@
 use super::pod::Pod;
 use crate::support::values;
 use fastrand::Rng;
-use gossip_sidecar::NodeRevision;
-use gossip_sidecar::disk::SaveReason;
+use gossip_sidecar::internals::core::disk::SaveReason;
+use gossip_sidecar::internals::core::store::NodeRevision;
 /// The peer that gives a receipt, and its revision at that time.
 const WITNESS: NodeRevision = NodeRevision { node: 7, revision: 70 };
 

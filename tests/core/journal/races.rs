@@ -4,7 +4,7 @@ use super::pod::{JOURNAL, Pod};
 use super::sharing::FEW_SECONDS_MS;
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
 use crate::support::sized;
-use gossip_sidecar::disk::{SaveOutcome, SaveReason};
+use gossip_sidecar::internals::core::disk::{SaveOutcome, SaveReason};
 use std::cell::RefCell;
 use std::rc::Rc;
 

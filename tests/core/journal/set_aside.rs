@@ -5,8 +5,8 @@ use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::{let_witness_see_all, rejoin};
 use crate::support::{WALL_MS, store};
 use fastrand::Rng;
-use gossip_sidecar::Limits;
-use gossip_sidecar::disk::SaveReason;
+use gossip_sidecar::internals::core::disk::SaveReason;
+use gossip_sidecar::internals::core::store::Limits;
 
 /// Leaves a snapshot, and a journal with one more key.
 fn good_files() -> Pod {

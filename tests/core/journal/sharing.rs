@@ -4,8 +4,8 @@ use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers, TICK_MS};
 use crate::support::sized;
 use fastrand::Rng;
-use gossip_sidecar::Limits;
-use gossip_sidecar::disk::{Rejection, SaveInterval, SaveOutcome, SaveReason};
+use gossip_sidecar::internals::core::disk::{Rejection, SaveInterval, SaveOutcome, SaveReason};
+use gossip_sidecar::internals::core::store::Limits;
 
 /// By then a pod has saved its write itself.
 pub const FEW_SECONDS_MS: u64 = 4_500;

@@ -5,8 +5,9 @@ use crate::simulator::disks::HEALS_WITHIN_MS;
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{exchange_as, member};
 use fastrand::Rng;
-use gossip_sidecar::disk::{SaveOutcome, SaveReason, Volume, VolumeLock};
-use gossip_sidecar::{ExchangeParams, SHARDS};
+use gossip_sidecar::internals::core::disk::{SaveOutcome, SaveReason, Volume, VolumeLock};
+use gossip_sidecar::internals::core::exchange::ExchangeParams;
+use gossip_sidecar::internals::core::store::SHARDS;
 use std::collections::BTreeMap;
 
 pub const TICK_MS: u64 = 50;

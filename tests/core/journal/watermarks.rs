@@ -4,8 +4,8 @@ use super::pod::{JOURNAL, Pod, Start, USUAL};
 use super::sharing::FORGETFUL;
 use super::volume_sharers::{Health, Locks, Sharers};
 use crate::support::seen;
-use gossip_sidecar::disk::SaveReason;
-use gossip_sidecar::{Store, UNREACHABLE_REVISION};
+use gossip_sidecar::internals::core::disk::SaveReason;
+use gossip_sidecar::internals::core::store::{Store, UNREACHABLE_REVISION};
 use siphasher::sip::SipHasher13;
 
 const DAY_MS: u64 = 86_400_000;

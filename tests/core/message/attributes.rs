@@ -1,7 +1,8 @@
 //! Attributes: the lines beginning with `?` that may precede a record.
 
 use super::{assert_refused, read};
-use gossip_sidecar::{Entry, Message, Version};
+use gossip_sidecar::internals::core::store::{Entry, Version};
+use gossip_sidecar::internals::core::wire::Message;
 
 const EXPIRED: &str = "?expired 0000000000ff\n";
 const DEL: &str = "del 0000000000010002-00000003 1\nk\n";

@@ -1,7 +1,8 @@
 //! What the forms that exist only for older releases mean.
 
-use gossip_sidecar::{
-    Closing, Dialect, Entry, Heard, Hello, Message, USUAL_TOMBSTONE_TTL_MS, Version,
+use gossip_sidecar::internals::core::store::{Entry, Version};
+use gossip_sidecar::internals::core::wire::{
+    Closing, Dialect, Heard, Hello, Message, USUAL_TOMBSTONE_TTL_MS,
 };
 
 const HELLO_MS: u64 = 5_000;

@@ -3,7 +3,7 @@
 //! A *verb* is the first word of a line.
 
 use super::read;
-use gossip_sidecar::{Message, ReadError};
+use gossip_sidecar::internals::core::wire::{Message, ReadError};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 

@@ -2,9 +2,9 @@
 
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
-use gossip_sidecar::{
-    Bucket, Extension, FAN_OUT, Hello, Item, MapStatus, Message, NodeRevision, ReadError, Refusal,
-    Size, Subtree, Version, WIRE_VERSIONS,
+use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Item, NodeRevision, Size, Version};
+use gossip_sidecar::internals::core::wire::{
+    Extension, Hello, MapStatus, Message, ReadError, Refusal, Subtree, WIRE_VERSIONS,
 };
 
 #[test]

@@ -2,10 +2,12 @@
 
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
-use gossip_sidecar::{
-    Bucket, END_OF_TIME_MS, FAN_OUT, Hello, Item, MAX_CLUSTER_BYTES, MAX_DEPTH, MAX_KEY_BYTES,
-    MAX_LINE_BYTES, MAX_LINE_ITEMS, MAX_PEER_ADDRESSES, MAX_VALUE_BYTES, Message, NodeRevision,
-    ReadError, Version, is_cluster_name,
+use gossip_sidecar::internals::core::store::{
+    Bucket, END_OF_TIME_MS, FAN_OUT, Item, MAX_DEPTH, NodeRevision, Version,
+};
+use gossip_sidecar::internals::core::wire::{
+    Hello, MAX_CLUSTER_BYTES, MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_LINE_ITEMS, MAX_PEER_ADDRESSES,
+    MAX_VALUE_BYTES, Message, ReadError, is_cluster_name,
 };
 use std::io::{self, BufRead, Cursor, Read};
 

@@ -7,7 +7,7 @@ mod fuzzing;
 mod grammar;
 mod limits;
 
-use gossip_sidecar::{Message, ReadError};
+use gossip_sidecar::internals::core::wire::{Message, ReadError};
 
 fn written(message: &Message) -> Vec<u8> {
     let mut bytes = Vec::new();

@@ -1,6 +1,6 @@
 //! When writes are sent at once, and when they are held back to travel together.
 
-use gossip_sidecar::Batching;
+use gossip_sidecar::internals::core::gossip::Batching;
 
 /// Writes at a steady rate for the first second, and returns how many of the writes cause a send.
 fn count_sends(batching: &mut Batching, writes_per_ms: u64) -> usize {

@@ -5,7 +5,7 @@ mod batching;
 mod outbox;
 mod reader;
 
-use gossip_sidecar::Message;
+use gossip_sidecar::internals::core::wire::Message;
 
 fn messages(mut bytes: &[u8]) -> Vec<Message> {
     let mut messages = Vec::new();

@@ -6,9 +6,15 @@
 use super::messages;
 use crate::simulator::addresses::to_address;
 use crate::support::{WALL_MS, store, value, values};
-use gossip_sidecar::PushAgreement::{self, Agreed, Declined};
-use gossip_sidecar::push::{Batch, Branch, Delivery, MAX_PUSH_RECORD_BYTES, Outbox};
-use gossip_sidecar::{FULL_PIECE_BYTES, Message, Store, Version};
+use gossip_sidecar::internals::core::exchange::{
+    FULL_PIECE_BYTES,
+    PushAgreement::{self, Agreed, Declined},
+};
+use gossip_sidecar::internals::core::push::{
+    Batch, Branch, Delivery, MAX_PUSH_RECORD_BYTES, Outbox,
+};
+use gossip_sidecar::internals::core::store::{Store, Version};
+use gossip_sidecar::internals::core::wire::Message;
 use std::net::SocketAddr;
 
 const FORWARDER: SocketAddr = to_address(8);

@@ -1,10 +1,10 @@
 //! What the receiver of pushes does with them.
 
 use crate::support::{FRESH, WALL_MS, member, store, store_with, tombstone, value};
-use gossip_sidecar::push::PushReader;
-use gossip_sidecar::{
-    Entry, ExchangeParams, Extension, Limits, Message, Refusal, Store, Summary, Version,
-};
+use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
+use gossip_sidecar::internals::core::push::PushReader;
+use gossip_sidecar::internals::core::store::{Entry, Limits, Store, Version};
+use gossip_sidecar::internals::core::wire::{Extension, Message, Refusal};
 
 fn version(ms_ago: u64) -> Version {
     Version::new(WALL_MS - ms_ago, 0, 7)

@@ -1,7 +1,7 @@
 //! The tree brings a write to every node exactly once, whatever the addresses.
 
 use crate::simulator::addresses::{to_address, to_addresses, to_number};
-use gossip_sidecar::push::{Branch, branches, connections_to_keep};
+use gossip_sidecar::internals::core::push::{Branch, branches, connections_to_keep};
 use std::net::SocketAddr;
 
 /// One step of a write: who sends it to whom, and after how many steps.

@@ -5,7 +5,8 @@ use super::{HOUR_MS, SECOND_US};
 use crate::simulator::addresses::{address_of, to_address};
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::{seeds, sized};
-use gossip_sidecar::{CLOCK_WARNING_MS, ClockFault, MAX_CLOCK_LEAD_MS};
+use gossip_sidecar::internals::core::gossip::{CLOCK_WARNING_MS, ClockFault};
+use gossip_sidecar::internals::core::store::MAX_CLOCK_LEAD_MS;
 
 const TWO_HOURS_MS: i64 = 2 * HOUR_MS as i64;
 

@@ -5,8 +5,9 @@ use super::{HOUR_MS, SECOND_US, Tally, add_counts, settle, swarm, swarm_from_env
 use crate::simulator::{Role, Settings, Simulator, Trouble};
 use crate::support::seeds;
 use fastrand::Rng;
-use gossip_sidecar::api::ReplicaCount::{All, AtLeast, Ready};
-use gossip_sidecar::{Deletion, Limits, Members, Store, UNOBSERVED};
+use gossip_sidecar::internals::core::gossip::ReplicaCount::{All, AtLeast, Ready};
+use gossip_sidecar::internals::core::gossip::{Deletion, Members};
+use gossip_sidecar::internals::core::store::{Limits, Store, UNOBSERVED};
 
 const KEY: &str = "login";
 

@@ -7,7 +7,7 @@ use crate::simulator::disks::Disk;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
-use gossip_sidecar::Cause;
+use gossip_sidecar::internals::core::gossip::Cause;
 
 /// The index of the ready Service among the DNS names.
 const READY_NAME: usize = 1;

@@ -3,7 +3,7 @@
 use super::SECOND_US;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Settings, Simulator};
-use gossip_sidecar::api::ReplicaCount;
+use gossip_sidecar::internals::core::gossip::ReplicaCount;
 
 /// Three nodes with a key. Node 1 is the only one under the second name.
 fn two_names() -> Simulator {

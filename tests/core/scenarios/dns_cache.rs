@@ -6,7 +6,7 @@ use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
-use gossip_sidecar::api::ReplicaCount;
+use gossip_sidecar::internals::core::gossip::ReplicaCount;
 
 const CACHE_US: u64 = 30 * SECOND_US;
 const DRAIN_US: u64 = 5 * SECOND_US;

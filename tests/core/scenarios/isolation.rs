@@ -3,7 +3,7 @@
 use super::SECOND_US;
 use crate::simulator::{Settings, Simulator};
 use crate::support::seeds;
-use gossip_sidecar::Entry;
+use gossip_sidecar::internals::core::store::Entry;
 
 /// Ten nodes with the same hundred keys, and tombstones that are purged soon.
 fn ten_nodes(seed: u64) -> Simulator {

@@ -6,8 +6,7 @@ use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::{seeds, sized};
 use fastrand::Rng;
-use gossip_sidecar::Cause;
-use gossip_sidecar::api::ReplicaCount;
+use gossip_sidecar::internals::core::gossip::{Cause, ReplicaCount};
 
 pub const MINUTE_US: u64 = 60 * SECOND_US;
 pub const CACHE_US: u64 = 30 * SECOND_US;

@@ -9,8 +9,8 @@ use crate::simulator::disks::Disk;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::{seeds, sized};
-use gossip_sidecar::Cause;
-use gossip_sidecar::api::ReplicaCount::Ready;
+use gossip_sidecar::internals::core::gossip::Cause;
+use gossip_sidecar::internals::core::gossip::ReplicaCount::Ready;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Volume {

@@ -4,7 +4,7 @@ use super::{HOUR_MS, MINUTE_MS, SECOND_US};
 use crate::simulator::addresses::to_address;
 use crate::simulator::{Settings, Simulator};
 use crate::support::sized;
-use gossip_sidecar::USUAL_TOMBSTONE_TTL_MS;
+use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 
 const NODES: usize = 6;
 

@@ -7,7 +7,7 @@ use super::{HOUR_MS, SECOND_US};
 use crate::simulator::{Node, Settings, Simulator};
 use crate::support::seeds;
 use fastrand::Rng;
-use gossip_sidecar::api::ReplicaCount;
+use gossip_sidecar::internals::core::gossip::ReplicaCount;
 
 const ROUND_TRIP_US: u64 = 400;
 

@@ -2,7 +2,7 @@
 
 use super::pod::Pod;
 use super::{Call, KNEW_IT, calls_until, gaps_ms};
-use gossip_sidecar::Outcome;
+use gossip_sidecar::internals::core::gossip::Outcome;
 
 /// So short that a peer is called as soon as its back-off is over, give or take one round.
 const INTERVAL_MS: u64 = 10;

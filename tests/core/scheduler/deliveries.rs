@@ -7,10 +7,10 @@
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL_MS, store};
-use gossip_sidecar::push::Batch;
-use gossip_sidecar::{
-    Action, Event, ExchangeKind, Outcome, PushAgreement, Store, Summary, Waiting,
-};
+use gossip_sidecar::internals::core::exchange::{ExchangeKind, PushAgreement, Summary};
+use gossip_sidecar::internals::core::gossip::{Action, Event, Outcome, Waiting};
+use gossip_sidecar::internals::core::push::Batch;
+use gossip_sidecar::internals::core::store::Store;
 
 /// A pod that writes, and whose only links are those that a test gives it.
 struct Writer {

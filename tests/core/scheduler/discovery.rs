@@ -4,14 +4,14 @@ use super::OWN;
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_addresses};
 use crate::support::new_state;
-use gossip_sidecar::Resolution::{
-    self, Complete, Foreign, NotYet, Truncated, Unconfirmed, Unknown,
+use gossip_sidecar::internals::core::exchange::Summary;
+use gossip_sidecar::internals::core::gossip::ReplicaCount::All;
+use gossip_sidecar::internals::core::gossip::{
+    Discovery, Drain, DrainPhase, Environment, Exit, Lifecycle, Loaded, Members, NameKind,
+    ReadyTimeout, ReplicaAcks,
+    Resolution::{self, Complete, Foreign, NotYet, Truncated, Unconfirmed, Unknown},
 };
-use gossip_sidecar::api::ReplicaCount::All;
-use gossip_sidecar::{
-    Discovery, Drain, DrainPhase, Environment, Exit, Lifecycle, Limits, Loaded, Members, NameKind,
-    ReadyTimeout, ReplicaAcks, Store, Summary,
-};
+use gossip_sidecar::internals::core::store::{Limits, Store};
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
 

@@ -3,7 +3,8 @@
 use super::pod::Pod;
 use super::{OWN, idle_pod};
 use crate::simulator::addresses::{to_address, to_numbers};
-use gossip_sidecar::{Action, Summary};
+use gossip_sidecar::internals::core::exchange::Summary;
+use gossip_sidecar::internals::core::gossip::Action;
 
 impl Pod {
     fn reaches(&mut self, address: u32) {

@@ -3,9 +3,9 @@
 //! In these tests, addresses are numbered from 1 and the node ids of processes from 7.
 
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
-use gossip_sidecar::api::ReplicaCount::All;
-use gossip_sidecar::group;
-use gossip_sidecar::{Completeness, Failure, Members, ReplicaAcks, Summary};
+use gossip_sidecar::internals::core::exchange::{Completeness, Summary};
+use gossip_sidecar::internals::core::gossip::ReplicaCount::All;
+use gossip_sidecar::internals::core::gossip::{Failure, Members, ReplicaAcks, group};
 
 fn listing(addresses: &[u32]) -> Members {
     let mut members = Members::default();

@@ -16,7 +16,7 @@ mod waiting;
 
 use crate::simulator::addresses::to_number;
 use fastrand::Rng;
-use gossip_sidecar::{Action, Outcome};
+use gossip_sidecar::internals::core::gossip::{Action, Outcome};
 use pod::Pod;
 
 /// An interval so long that the timer does not interfere.

@@ -2,7 +2,7 @@
 
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, LEARNED_IT, calls_at, calls_until, open_next, peers, sorted};
-use gossip_sidecar::{Outcome, Waiting};
+use gossip_sidecar::internals::core::gossip::{Outcome, Waiting};
 
 #[test]
 fn the_advertise_address_is_never_called() {

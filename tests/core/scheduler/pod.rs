@@ -3,11 +3,12 @@
 use super::{HOUR_MS, KNEW_IT, OWN};
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use fastrand::Rng;
-use gossip_sidecar::push::Outbox;
-use gossip_sidecar::{
-    Action, Completeness, Discovery, Environment, Event, Failure, Members, NameKind, Outcome,
-    PushAgreement, Resolution, Scheduler, Summary, SyncPoint, Waiting,
+use gossip_sidecar::internals::core::exchange::{Completeness, PushAgreement, Summary};
+use gossip_sidecar::internals::core::gossip::{
+    Action, Discovery, Environment, Event, Failure, Members, NameKind, Outcome, Resolution,
+    Scheduler, SyncPoint, Waiting,
 };
+use gossip_sidecar::internals::core::push::Outbox;
 
 pub struct Pod {
     pub scheduler: Scheduler,

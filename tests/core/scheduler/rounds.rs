@@ -6,7 +6,7 @@ use super::{
     wakes_at_ms,
 };
 use crate::simulator::addresses::to_number;
-use gossip_sidecar::{Action, Outcome};
+use gossip_sidecar::internals::core::gossip::{Action, Outcome};
 
 #[test]
 fn the_timer_fires_after_the_interval_give_or_take_ten_percent() {

@@ -3,8 +3,11 @@
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_until};
 use crate::simulator::addresses::{to_address, to_number};
-use gossip_sidecar::Transition::{self, Back, Failing, Joined, Left};
-use gossip_sidecar::{Outcome, Transitions, Waiting};
+use gossip_sidecar::internals::core::gossip::{
+    Outcome,
+    Transition::{self, Back, Failing, Joined, Left},
+    Transitions, Waiting,
+};
 
 /// A pod, and what its log has said.
 struct Logged {

@@ -3,7 +3,8 @@
 
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, idle_pod, open_next, peers, sorted};
-use gossip_sidecar::{Outcome, PushAgreement, Summary, Waiting};
+use gossip_sidecar::internals::core::exchange::{PushAgreement, Summary};
+use gossip_sidecar::internals::core::gossip::{Outcome, Waiting};
 
 fn everyone(count: u32) -> Vec<u32> {
     (1..=count).collect()

@@ -3,8 +3,9 @@
 
 use super::promises::REPLICAS_TIMEOUT_US;
 use super::{Role, Simulator};
-use gossip_sidecar::api::ReplicaCount::{self, All, AtLeast, Ready};
-use gossip_sidecar::{Deletion, Entry, SyncPoint, UNOBSERVED, Version};
+use gossip_sidecar::internals::core::gossip::ReplicaCount::{self, All, AtLeast, Ready};
+use gossip_sidecar::internals::core::gossip::{Deletion, SyncPoint};
+use gossip_sidecar::internals::core::store::{Entry, UNOBSERVED, Version};
 use std::slice;
 
 /// How often the daemon resumes a waiting request that nobody has woken.

@@ -3,7 +3,7 @@
 use super::Simulator;
 use super::node::Held;
 use super::oracle::end_of_life_ms;
-use gossip_sidecar::{EPHEMERAL_GRACE_MS, Entry, SHARDS, Version};
+use gossip_sidecar::internals::core::store::{EPHEMERAL_GRACE_MS, Entry, SHARDS, Version};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A clock or an expiry that is further than this from the true time is *absurd*.

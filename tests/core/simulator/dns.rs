@@ -2,7 +2,7 @@
 
 use super::addresses::{address_of, to_number};
 use super::{Event, Simulator, View, node_at};
-use gossip_sidecar::Resolution;
+use gossip_sidecar::internals::core::gossip::Resolution;
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
 use std::hash::Hasher;

@@ -2,7 +2,8 @@
 
 use super::node::Notice;
 use super::{Event, Simulator};
-use gossip_sidecar::{Drain, DrainPhase, Exit, ReplicaAcks, Version};
+use gossip_sidecar::internals::core::gossip::{Drain, DrainPhase, Exit, ReplicaAcks};
+use gossip_sidecar::internals::core::store::Version;
 
 impl Simulator {
     /// A node gets SIGTERM: it hands over what it has, and exits.

@@ -1,7 +1,7 @@
 //! The faults that can be done to processes, clocks and the network.
 
 use super::{Event, Role, Simulator};
-use gossip_sidecar::{Epoch, FreezeDetector, HEARTBEAT_MS, Outcome};
+use gossip_sidecar::internals::core::gossip::{Epoch, FreezeDetector, HEARTBEAT_MS, Outcome};
 
 /// The longest time for which a random restart keeps a node down.
 pub(super) const MAX_DOWN_US: u64 = 3_000_000;

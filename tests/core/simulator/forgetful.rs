@@ -5,7 +5,7 @@
 //! holes.
 
 use fastrand::Rng;
-use gossip_sidecar::disk::{FileId, Volume, WrittenFile};
+use gossip_sidecar::internals::core::disk::{FileId, Volume, WrittenFile};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, ErrorKind, Read, Write};

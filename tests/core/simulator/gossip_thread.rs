@@ -4,7 +4,7 @@
 use super::links::Host;
 use super::node::Notice;
 use super::{Event, Simulator};
-use gossip_sidecar::{Call, Effects, Failure, GossipLoop, Outcome};
+use gossip_sidecar::internals::core::gossip::{Call, Effects, Failure, GossipLoop, Outcome};
 use std::net::SocketAddr;
 
 /// One of the things that the loop can do.

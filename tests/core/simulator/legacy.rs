@@ -3,7 +3,8 @@
 
 use super::session::Side;
 use super::{BEGIN_MS, Simulator};
-use gossip_sidecar::{Entry, Extension, Message};
+use gossip_sidecar::internals::core::store::Entry;
+use gossip_sidecar::internals::core::wire::{Extension, Message};
 
 /// The latest protocol version of today's release.
 const CURRENT_VERSION: u64 = 2;

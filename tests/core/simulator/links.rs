@@ -8,11 +8,13 @@ use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, node_at};
-use gossip_sidecar::push::{Batch, PushReader};
-use gossip_sidecar::{
-    Fresh, GossipHost, GossipState, LinkClosed, LinkStatus, Message, Now, PushSupport,
-    SMALL_SEGMENT_BYTES, Store, Summary, SyncPoint,
+use gossip_sidecar::internals::core::exchange::{Fresh, PushSupport, SMALL_SEGMENT_BYTES, Summary};
+use gossip_sidecar::internals::core::gossip::{
+    GossipHost, GossipState, LinkClosed, LinkStatus, Now, SyncPoint,
 };
+use gossip_sidecar::internals::core::push::{Batch, PushReader};
+use gossip_sidecar::internals::core::store::Store;
+use gossip_sidecar::internals::core::wire::Message;
 use std::net::SocketAddr;
 
 /// A batch on its way.

@@ -3,7 +3,9 @@
 
 use super::Simulator;
 use super::legacy::without_attributes;
-use gossip_sidecar::{Entry, Message, SHARDS, Summary, Version};
+use gossip_sidecar::internals::core::exchange::Summary;
+use gossip_sidecar::internals::core::store::{Entry, SHARDS, Version};
+use gossip_sidecar::internals::core::wire::Message;
 
 /// A record that is about to be merged, and the state before the merge.
 pub(super) struct Arrival {

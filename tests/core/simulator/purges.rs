@@ -5,7 +5,7 @@
 
 use super::Simulator;
 use super::node::Held;
-use gossip_sidecar::{Entry, MAX_PURGED_AT_ONCE, Version};
+use gossip_sidecar::internals::core::store::{Entry, MAX_PURGED_AT_ONCE, Version};
 
 impl Simulator {
     /// After a purge of this many entries, asserts that only expired values have become tombstones,

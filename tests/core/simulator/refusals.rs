@@ -4,7 +4,7 @@ use super::addresses::address_of;
 use super::node::Notice;
 use super::session::Side;
 use super::{Event, Simulator, node_at};
-use gossip_sidecar::Refusal;
+use gossip_sidecar::internals::core::wire::Refusal;
 
 /// After a process has run for this long, each peer has had time to learn whether it is refused.
 const SETTLED_US: u64 = 20_000_000;

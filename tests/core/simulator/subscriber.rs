@@ -4,8 +4,8 @@
 //! follow. A client that reconnects with the id of its last event may be able to skip the state.
 
 use fastrand::Rng;
-use gossip_sidecar::api::{Feed, FeedStep, Position};
-use gossip_sidecar::{Scope, Store};
+use gossip_sidecar::internals::api::{Feed, FeedStep, Position};
+use gossip_sidecar::internals::core::store::{Scope, Store};
 use std::collections::BTreeMap;
 
 /// By how much the `reset` and `synced` events may exceed the room, in bytes, that a step has.

@@ -4,7 +4,7 @@
 //! tells when a pod must say that it is isolated, and when the pod may purge a tombstone.
 
 use super::{Role, Simulator, node_at};
-use gossip_sidecar::{ExchangeParams, Summary};
+use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 

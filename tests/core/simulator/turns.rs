@@ -5,10 +5,11 @@ use super::addresses::address_of;
 use super::node::Notice;
 use super::session::Side;
 use super::{Event, Simulator, node_at};
-use gossip_sidecar::{
-    Exchange, Fresh, Message, Next, Outcome, Placement, PushAgreement, PushSupport, Refusal, Step,
-    Summary, answer_about_peers,
+use gossip_sidecar::internals::core::exchange::{
+    Exchange, Fresh, Next, PushAgreement, PushSupport, Summary,
 };
+use gossip_sidecar::internals::core::gossip::{Outcome, answer_about_peers};
+use gossip_sidecar::internals::core::wire::{Message, Placement, Refusal, Step};
 use std::net::SocketAddr;
 
 /// How the reading of a turn has ended.

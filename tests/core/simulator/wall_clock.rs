@@ -1,7 +1,7 @@
 //! A node's wall clock, which need not agree with any other.
 
 use super::BEGIN_MS;
-use gossip_sidecar::WallTime;
+use gossip_sidecar::internals::core::store::WallTime;
 use std::time::Duration;
 
 /// The default is a clock that shows the right time.

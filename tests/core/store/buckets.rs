@@ -2,7 +2,7 @@
 
 use super::{TTL_MS, bytes};
 use crate::support::{WALL_MS, contents, fixed_seed, store_with, value};
-use gossip_sidecar::{
+use gossip_sidecar::internals::core::store::{
     Bucket, Digest, Entry, FAN_OUT, Limits, SHARD_DEPTH, SHARDS, Store, Version, shard_of,
     shards_of,
 };

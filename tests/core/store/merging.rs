@@ -2,7 +2,7 @@
 
 use super::any_record;
 use crate::support::{Contents, WALL_MS, contents, fixed_seed, freshest, store, store_with};
-use gossip_sidecar::{Entry, Version};
+use gossip_sidecar::internals::core::store::{Entry, Version};
 use proptest::collection::vec;
 use proptest::prelude::*;
 

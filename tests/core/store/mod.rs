@@ -10,7 +10,9 @@ mod model;
 mod sorted_index;
 
 use crate::support::{Contents, WALL_MS, contents, tombstone, value};
-use gossip_sidecar::{Digest, Entry, Item, KnownToHave, Limits, RECENT_FOR_MS, Store, Version};
+use gossip_sidecar::internals::core::store::{
+    Digest, Entry, Item, KnownToHave, Limits, RECENT_FOR_MS, Store, Version,
+};
 use proptest::prelude::*;
 
 /// The tombstone TTL of the stores in these tests.

@@ -2,7 +2,7 @@
 
 use super::{TTL_MS, any_record, store_with_quota};
 use crate::support::{Contents, WALL_MS, assert_consistent, contents, expected_cost, fixed_seed};
-use gossip_sidecar::{
+use gossip_sidecar::internals::core::store::{
     Clock, EPHEMERAL_GRACE_MS, Entry, KnownToHave, MAX_RECENT_UPDATES, Merged, Put, RECENT_FOR_MS,
     REWRITE_SLACK_MS, Store, Version,
 };

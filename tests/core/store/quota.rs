@@ -3,7 +3,7 @@
 
 use super::{bytes, store_with_quota, visible_state};
 use crate::support::{WALL_MS, assert_consistent, contents, tombstone, value};
-use gossip_sidecar::{
+use gossip_sidecar::internals::core::store::{
     ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, Merged, Put, UNOBSERVED, Version,
 };
 

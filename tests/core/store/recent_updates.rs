@@ -2,7 +2,7 @@
 
 use super::{bytes, roomy_store};
 use crate::support::{WALL_MS, value};
-use gossip_sidecar::{
+use gossip_sidecar::internals::core::store::{
     KnownToHave, MAX_RECENT_UPDATES, Merged, RECENT_FOR_MS, Store, Version, key_hash,
 };
 

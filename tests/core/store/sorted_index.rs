@@ -3,9 +3,9 @@
 
 use crate::support::{COLLIDING, WALL_MS, contents, sized};
 use fastrand::Rng;
-use gossip_sidecar::api::{self, Feed, FeedStep, Listing, Response, TextFormat};
-use gossip_sidecar::{
-    Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, UNOBSERVED, Version,
+use gossip_sidecar::internals::api::{self, Feed, FeedStep, Listing, Response, TextFormat};
+use gossip_sidecar::internals::core::store::{
+    Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, UNOBSERVED, Version, key_hash,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
@@ -41,7 +41,7 @@ fn etag_hash(key: &str, version: Version) -> u64 {
     let (time, node) = text.split_once('-').unwrap();
     let [time, node] = [time, node].map(|digits| u64::from_str_radix(digits, 16).unwrap());
 
-    let mut mixed = gossip_sidecar::key_hash(key) ^ time ^ node.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let mut mixed = key_hash(key) ^ time ^ node.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     mixed ^ (mixed >> 31)

@@ -2,7 +2,9 @@
 
 use super::{TTL_MS, bytes, roomy_store, visible_state};
 use crate::support::{WALL_MS, assert_consistent, value};
-use gossip_sidecar::{END_OF_TIME_MS, Entry, Merged, Put, Store, UNOBSERVED, Version};
+use gossip_sidecar::internals::core::store::{
+    END_OF_TIME_MS, Entry, Merged, Put, Store, UNOBSERVED, Version,
+};
 
 #[test]
 fn a_key_is_created_replaced_deleted_and_created_again() {

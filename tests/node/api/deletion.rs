@@ -8,7 +8,7 @@ use crate::peer_port::{replicate, version};
 use crate::support::{
     Cluster, FORM, KIB, Node, assert_refused, encode, eventually, map_target, same,
 };
-use gossip_sidecar::{END_OF_TIME_MS, Version};
+use gossip_sidecar::internals::core::store::{END_OF_TIME_MS, Version};
 
 #[test]
 fn a_delete_returns_204_if_any_key_existed_and_404_otherwise() {

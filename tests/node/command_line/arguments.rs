@@ -2,7 +2,7 @@
 
 use super::{assert_fails, stderr, stdout};
 use crate::support::run;
-use gossip_sidecar::SETTINGS;
+use gossip_sidecar::internals::config::SETTINGS;
 
 #[test]
 fn help_lists_every_command_and_every_setting_with_its_default() {

@@ -2,7 +2,7 @@
 
 use super::{Scratch, assert_fails, saved_forms, stderr};
 use crate::support::{Node, eventually, run, same, wait_until};
-use gossip_sidecar::encryption::Key;
+use gossip_sidecar::internals::node::Key;
 
 /// A gossip key in base64, with the characters that the URL-safe alphabet replaces.
 const KEY: &str = "+////xAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQED4=";

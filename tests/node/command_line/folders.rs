@@ -2,7 +2,7 @@
 
 use super::{Scratch, assert_fails, run_client, stdout_of};
 use crate::support::Node;
-use gossip_sidecar::{ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES};
+use gossip_sidecar::internals::core::store::{ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES};
 use serde_json::{Value, json};
 
 fn du(node: &Node, arguments: &[&str]) -> Value {

@@ -2,7 +2,7 @@
 
 use super::{assert_fails, stderr, stdout};
 use crate::support::{Cluster, Node, eventually, free_port, fresh_ips, run, skip};
-use gossip_sidecar::SETTINGS;
+use gossip_sidecar::internals::config::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: its name, invalid values, and the valid example that the error must show.

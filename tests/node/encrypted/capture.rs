@@ -2,7 +2,8 @@
 
 use super::{Caller, empty_turn, file_with, fresh_key, node};
 use crate::support::{Node, Proxy, ScratchFile, Tape, eventually, fresh_ips, same, wait_until};
-use gossip_sidecar::encryption::{Key, begins_frame};
+use gossip_sidecar::internals::node::Key;
+use gossip_sidecar::internals::peer::encryption::begins_frame;
 use std::io::Write;
 
 const CLUSTER: &str = "the-secret-cluster";

@@ -5,7 +5,7 @@ use super::{
     read_frame, send_and_read,
 };
 use crate::support::{Node, eventually, read_until_closed, same, wait_until};
-use gossip_sidecar::encryption::Key;
+use gossip_sidecar::internals::node::Key;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::time::{Duration, Instant};

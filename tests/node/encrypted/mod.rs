@@ -14,7 +14,8 @@ mod switching;
 
 use crate::peer_port::{FAILURE_COUNTERS, clock_ms, connect};
 use crate::support::{Node, ScratchFile, fresh_address, read_until_closed};
-use gossip_sidecar::encryption::{Key, MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
+use gossip_sidecar::internals::node::Key;
+use gossip_sidecar::internals::peer::encryption::{MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 

@@ -8,7 +8,7 @@ use super::{
 use crate::support::{
     Node, Proxy, eventually, fresh_address, fresh_ips, read_until_closed, same, wait_until,
 };
-use gossip_sidecar::encryption::{MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
+use gossip_sidecar::internals::peer::encryption::{MAX_FRAME_BYTES, MAX_MESSAGE_BYTES, Session};
 use std::io::Write;
 use std::net::{Shutdown, TcpStream};
 

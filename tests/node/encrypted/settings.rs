@@ -2,7 +2,7 @@
 
 use super::{Caller, empty_turn, file_with, fresh_key, key_lines, node};
 use crate::support::{Node, eventually, run, same, wait_until};
-use gossip_sidecar::encryption::Key;
+use gossip_sidecar::internals::node::Key;
 
 #[test]
 fn keygen_prints_a_key_that_a_node_takes() {

@@ -4,7 +4,7 @@ use super::server::Answer::{self, Addresses, NoSuchName, ServerFailure, Silence}
 use super::server::Dns;
 use super::{Pod, v4, v6};
 use crate::support::{eventually, same};
-use gossip_sidecar::ClusterDomain;
+use gossip_sidecar::internals::peer::ClusterDomain;
 
 const WRITTEN: &str = "gossip.shop.svc.cluster.local.";
 const AT_SITE: &str = "gossip.shop.svc.site7.";

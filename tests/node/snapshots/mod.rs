@@ -14,8 +14,8 @@ mod power_cuts;
 mod random_cuts;
 
 use crate::support::{Addresses, Cluster, Node, Scratch, eventually, same, wait_until};
-use gossip_sidecar::disk::{BadJournal, read_records};
-use gossip_sidecar::{Limits, Store};
+use gossip_sidecar::internals::core::disk::{BadJournal, read_records};
+use gossip_sidecar::internals::core::store::{Limits, Store};
 use std::fs;
 use std::path::Path;
 use std::process::Command;

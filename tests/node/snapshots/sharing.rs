@@ -2,7 +2,7 @@
 
 use super::{Fault, Volume, start_alone, status};
 use crate::support::{Addresses, Cluster, Node, eventually, same, wait_until};
-use gossip_sidecar::disk::{BadJournal, read_records};
+use gossip_sidecar::internals::core::disk::{BadJournal, read_records};
 use std::fs;
 
 /// Starts nodes one after the other, so that the first gets the lock.

@@ -16,8 +16,8 @@ use crate::simulator::disks::{Disk, SNAPSHOT_INTERVAL_US};
 use crate::simulator::{Settings, Simulator};
 use crate::support::sized;
 use fastrand::Rng;
-use gossip_sidecar::MAX_VECTOR_ITEMS;
-use gossip_sidecar::api::ReplicaCount;
+use gossip_sidecar::internals::core::gossip::ReplicaCount;
+use gossip_sidecar::internals::core::store::MAX_VECTOR_ITEMS;
 use guests::Guest;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -3,7 +3,7 @@
 use super::{SECOND_US, TOMBSTONE_TTL_US};
 use crate::simulator::{Settings, Simulator};
 use crate::support::sized;
-use gossip_sidecar::MAX_VECTOR_ITEMS;
+use gossip_sidecar::internals::core::store::MAX_VECTOR_ITEMS;
 
 const STAYING: [usize; 2] = [0, 1];
 

@@ -8,7 +8,7 @@ use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{CONNECT_TIMEOUT_US, Role, Settings, Simulator};
 use crate::support::{seeds, sized};
-use gossip_sidecar::api::ReplicaCount::{self, All, AtLeast, Ready};
+use gossip_sidecar::internals::core::gossip::ReplicaCount::{self, All, AtLeast, Ready};
 
 /// A few round trips, and less than the time after which a call counts as slow.
 const AT_ONCE_US: u64 = 40_000;

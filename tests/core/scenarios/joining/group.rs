@@ -7,7 +7,7 @@ use crate::simulator::addresses::address_of;
 use crate::simulator::disks::Disk;
 use crate::simulator::{Settings, Simulator};
 use fastrand::Rng;
-use gossip_sidecar::api::ReplicaCount;
+use gossip_sidecar::internals::core::gossip::ReplicaCount;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// For how long the ready Service may list a pod that has died, caches included.

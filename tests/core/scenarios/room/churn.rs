@@ -2,7 +2,7 @@
 
 use super::volumes::SETTLES_WITHIN_MS;
 use super::{ENTRY_BYTES, Group, LOGIN_TTL_MS, add_counts};
-use gossip_sidecar::EPHEMERAL_GRACE_MS;
+use gossip_sidecar::internals::core::store::EPHEMERAL_GRACE_MS;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Absence {

@@ -1,7 +1,7 @@
 //! Pods that have no room for what their peers hold.
 
 use super::{ENTRY_BYTES, Group};
-use gossip_sidecar::{Limits, ceiling};
+use gossip_sidecar::internals::core::store::{Limits, ceiling};
 
 impl Group<'_> {
     /// Both parts of a split group fill their maps, so that no pod can hold the whole afterwards.

@@ -13,7 +13,8 @@ use crate::simulator::disks::Disk;
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::{assert_consistent, sized};
 use fastrand::Rng;
-use gossip_sidecar::{Limits, USUAL_TOMBSTONE_TTL_MS};
+use gossip_sidecar::internals::core::store::Limits;
+use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 use std::collections::BTreeSet;
 use volumes::Volumes;
 

@@ -2,7 +2,8 @@
 
 use super::volumes::SETTLES_WITHIN_MS;
 use super::{ENTRY_BYTES, Group, SECOND_US, SHORT_TTL_MS, add_counts};
-use gossip_sidecar::{Entry, Limits, USUAL_TOMBSTONE_TTL_MS, ceiling};
+use gossip_sidecar::internals::core::store::{Entry, Limits, ceiling};
+use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 
 impl Group<'_> {
     /// Tombstones of a day fill the map, and the operator does what the 507 says.

@@ -3,7 +3,7 @@
 use super::{Group, SHORT_TTL_MS, add_counts};
 use crate::simulator::disks::{Disk, HEALS_WITHIN_MS, SNAPSHOT_INTERVAL_US};
 use crate::simulator::forgetful::{AMPLE_BYTES, ForgetfulDisk};
-use gossip_sidecar::disk::Volume;
+use gossip_sidecar::internals::core::disk::Volume;
 use std::collections::BTreeSet;
 
 /// By then peers have confirmed a write, and the files say so.
