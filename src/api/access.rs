@@ -2,10 +2,10 @@
 //! keep other web sites from reaching the sidecar through a browser (DNS rebinding, CSRF).
 
 use crate::api::decoding::parse_digits;
-use crate::api::encoding::base64;
 use crate::api::request::Head;
 use crate::api::response::Response;
 use crate::api::routes::Operation;
+use crate::text::encoding::base64;
 use std::net::{IpAddr, Ipv6Addr, SocketAddrV6};
 
 /// What a client may do.

@@ -1,8 +1,8 @@
 //! The fields of the log line for a write or deletion of a key under a prefix of `LOG_CHANGES`.
 
-use crate::api::encoding::{base64, leading_text};
-use crate::api::log_fields::LogValue::{self, Number, Text, Word};
 use crate::core::store::{Entry, LocalChange, Version};
+use crate::text::encoding::{base64, leading_text};
+use crate::text::log_fields::LogValue::{self, Number, Text, Word};
 
 /// A longer value is cut.
 const MAX_VALUE_BYTES: usize = 1024;
@@ -51,7 +51,7 @@ fn add_value(add: AddField<'_>, name: &str, entry: &Entry, now_ms: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::log_fields::LogFormat;
+    use crate::text::log_fields::LogFormat;
 
     fn fields_of(value: &[u8]) -> String {
         let mut line = String::new();

@@ -14,12 +14,12 @@
 //! the feed went by the clock instead, it would miss a value that reappears because the clock was
 //! set back.
 
-use crate::api::body::NeedsMemory;
-use crate::api::encoding::Sink;
 use crate::api::pod_names::PodNames;
 use crate::api::position::{Position, latest_change_per_key};
 use crate::api::representation::{KeyState, Representation};
 use crate::core::store::{Change, Scope, Store};
+use crate::text::body::NeedsMemory;
+use crate::text::encoding::Sink;
 
 /// An empty comment, which keeps the connection alive. No blank line follows it, because some
 /// clients would then report an empty event.

@@ -4,14 +4,14 @@
 //! configured prefix. It has the same value for every user, so the sidecar ignores the evaluation
 //! context in a request.
 
-use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::decoding::without_byte_order_mark;
-use crate::api::encoding::Sink;
-use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::response::{JSON, Response};
 use crate::core::store::{Entry, IndexedStore};
+use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
+use crate::text::encoding::Sink;
+use crate::text::json;
 
 /// Evaluates one flag. Its `key` is the prefix followed by its `name`, and has this `entry`.
 pub fn evaluate(

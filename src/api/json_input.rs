@@ -4,7 +4,7 @@
 //! of the original text. No tree is built, so numbers keep their exact text, and a deep or large
 //! document takes no extra memory.
 
-use crate::api::encoding::base64;
+use crate::text::encoding::base64;
 use serde_core::Deserializer as _;
 use serde_core::de::{MapAccess, SeqAccess, Visitor};
 use serde_json::Deserializer;

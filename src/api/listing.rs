@@ -3,14 +3,14 @@
 //! With a separator, a listing shows one level of a hierarchy, as in S3 and Consul. Keys that are
 //! identical up to the first separator after the prefix are listed once, as a *folder*.
 
-use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
-use crate::api::encoding::{Sink, percent_encode};
-use crate::api::json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::request::{Parameters, checked_key, invalid};
 use crate::api::response::{Response, TextFormat};
 use crate::core::store::{Entry, IndexedStore, key_hash};
 use crate::core::wire::MAX_KEY_BYTES;
+use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
+use crate::text::encoding::{Sink, percent_encode};
+use crate::text::json;
 use std::borrow::Cow;
 
 const DEFAULT_PAGE_KEYS: usize = 1_000;

@@ -1,6 +1,5 @@
 //! Reading, writing and deleting keys. The caller holds the store's lock for the whole of a call.
 
-use crate::api::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::api::json_input::Json;
 use crate::api::pod_names::PodNames;
 use crate::api::preconditions::{ETag, Preconditions};
@@ -8,6 +7,7 @@ use crate::api::representation::{KeyState, Representation};
 use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
 use crate::api::room;
 use crate::core::store::{Entry, Observer, Pairs, Put, Store, WallTime};
+use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
 
 /// A deletion by prefix copies about this many bytes of keys at a time. A copy of all its keys
 /// could be as large as the store.

@@ -4,8 +4,6 @@
 //! long-poll, a client sends the ETag back in `If-None-Match` and adds `wait`. It then gets the
 //! changes since that position.
 
-use crate::api::body::{self, Allocate, NeedsMemory};
-use crate::api::encoding::{Sink, percent_encode};
 use crate::api::listing::Listing;
 use crate::api::pod_names::PodNames;
 use crate::api::position::{Position, latest_change_per_key};
@@ -13,6 +11,8 @@ use crate::api::preconditions::ETag;
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
 use crate::core::store::{Entry, IndexedStore, Scope, Store};
+use crate::text::body::{self, Allocate, NeedsMemory};
+use crate::text::encoding::{Sink, percent_encode};
 
 /// A longer link to the next page is omitted, since clients limit the length of headers.
 const MAX_LINK_BYTES: usize = 4 * 1024;

@@ -3,7 +3,7 @@
 //! The port at `METRICS_BIND` serves the list of problems without a token, so the list must never
 //! contain a key, a value or a secret.
 
-use crate::api::json;
+use crate::text::json;
 
 /// In the plain-text list, marks the line of a [pending](ProblemList::pending) problem.
 pub const PENDING_LABEL: &str = "# ";

@@ -1,11 +1,11 @@
 //! The formats in which a response returns keys and their values.
 
-use crate::api::body::{BodyWriter, measure};
-use crate::api::encoding::Sink;
-use crate::api::json;
 use crate::api::pod_names::PodNames;
 use crate::api::response::{JSON, NDJSON, OCTET_STREAM};
 use crate::core::store::{Change, ChangeKind, Entry, Store};
+use crate::text::body::{BodyWriter, measure};
+use crate::text::encoding::Sink;
+use crate::text::json;
 
 /// How a response represents keys and values (RFC 9110, section 8).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -186,8 +186,8 @@ fn write_metadata(out: &mut dyn Sink, entry: &Entry, names: &PodNames, now_ms: u
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::body::build;
     use crate::core::store::Version;
+    use crate::text::body::build;
 
     #[test]
     fn bodies_are_measured_exactly_and_items_are_never_underestimated() {

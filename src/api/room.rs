@@ -1,9 +1,9 @@
 //! The account of the map's room that a 507, the log, `check`, `du` and the status page all give:
 //! what takes the room, and which step frees some now.
 
-use crate::api::encoding::{Sink, format_key_count};
-use crate::api::units::{readable_duration, readable_size};
 use crate::core::store::{Contact, Store, TtlSource};
+use crate::text::encoding::{Sink, format_key_count};
+use crate::text::units::{readable_duration, readable_size};
 
 /// The header in which `/problems` and `/stats` carry the account of a nearly full map to `check`
 /// and `du`.

@@ -5,9 +5,9 @@
 use super::client;
 use super::command_line::Flags;
 use super::export_line::{Destination, export_line};
-use crate::api::encoding::format_key_count;
 use crate::sys::listeners::ANY_PORT;
 use crate::sys::signals::Signals;
+use crate::text::encoding::format_key_count;
 use std::io::{self, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::process::{Child, Command, Stdio};

@@ -2,8 +2,8 @@
 //! CLIENT_PORT=4747`. The line sets the variables, including `PATH` if needed, with which a command
 //! such as `gossip-sidecar put a b` finds both the binary and the running sidecar.
 
-use crate::api::encoding::Sink;
 use crate::sys::health_socket::reachable;
+use crate::text::encoding::Sink;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

@@ -2,8 +2,9 @@
 
 use super::dev_container::DEV_HOST;
 use super::options::{CLIENT_COMMANDS, CommandOption, OPTIONS};
-use crate::api::encoding::Sink;
-use crate::config::{COMMIT, SETTINGS, VERSION, WIRE_VERSIONS};
+use crate::config::{COMMIT, SETTINGS, VERSION};
+use crate::core::wire::WIRE_VERSIONS;
+use crate::text::encoding::Sink;
 
 /// The help of one command, or of the whole program.
 pub fn help(command: Option<&str>) -> String {

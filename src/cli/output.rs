@@ -4,9 +4,9 @@
 //! escaped, so that they cannot send control sequences or fake further lines of output.
 
 use super::error::{CommandError, CommandResult, ErrorCause, failed};
-use crate::api::encoding::Sink;
-use crate::api::unprintable::disturbs_display;
 use crate::sys::logger;
+use crate::text::encoding::Sink;
+use crate::text::unprintable::disturbs_display;
 use log::Level;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::sync::LazyLock;

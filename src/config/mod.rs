@@ -5,8 +5,6 @@ mod parsed;
 mod text;
 mod warnings;
 
-pub use crate::core::duration::parse_duration;
-pub use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES, WIRE_VERSIONS};
 pub use parsed::{Config, MAX_HTTP_THREADS};
 pub use settings::{SETTINGS, flag};
 pub use text::{ConfigError, Host, KeyMode, parse_dns_name};

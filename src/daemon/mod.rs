@@ -1,7 +1,7 @@
 //! The life cycle of the process: start, serve, shut down gracefully (drain), exit.
 //!
-//! The code in `cli/` may not import the folders that make up a node. So this module also
-//! re-exports the few items that `cli/` needs from those folders.
+//! The commands in `cli/` talk to a sidecar over HTTP, so they may not import `node/`, `peer/` or
+//! `http/`. This module offers them the few things that they need from there.
 
 mod start;
 mod reload;
@@ -14,9 +14,6 @@ use start::Running;
 use std::io;
 use std::path::Path;
 
-pub use crate::core::disk::{BadJournal, Rejection, is_journal, is_snapshot, read_records};
-pub use crate::core::gossip::dns_lag_ms;
-pub use crate::core::store::cost_of;
 pub use crate::node::Secrets;
 pub use crate::peer::dns::{look_up_once, real_name};
 

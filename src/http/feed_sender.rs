@@ -6,7 +6,7 @@
 
 use crate::api::access::Credential;
 use crate::api::feed::{Feed, FeedStep, KEEP_ALIVE_COMMENT};
-use crate::api::{NeedsMemory, Position, Response};
+use crate::api::{Position, Response};
 use crate::core::store::{Scope, Topic, WakeAt};
 use crate::http::connection::{HttpConnection, Unsent};
 use crate::http::pause::Pause;
@@ -14,6 +14,7 @@ use crate::http::watch::{Watch, Watched};
 use crate::node::memory::NoMemory;
 use crate::node::{Counter, Node, wall_ms};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
+use crate::text::body::NeedsMemory;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -6,13 +6,13 @@
 
 use crate::api::access::Credential;
 use crate::api::change_line::describe;
-use crate::api::log_fields::LogValue::{Text, Word};
 use crate::api::renewals::is_renewal;
 use crate::api::{Head, Operation};
 use crate::core::store::LocalChange;
 use crate::node::{Node, token_fingerprint};
 use crate::sys::logger::{add_field, log_change};
 use crate::sys::sync::lock;
+use crate::text::log_fields::LogValue::{Text, Word};
 use socket2::Socket;
 
 /// How much of the `User-Agent` is logged. A browser's has about 120 characters.

@@ -7,8 +7,8 @@
 use crate::api::listing::MAX_PAGE_BYTES;
 use crate::api::response::PLAIN_TEXT;
 use crate::api::{
-    self, ETag, Listing, NeedsMemory, Position, Preconditions, PrefixQuery, Representation,
-    Response, SizeLimits, TextFormat, flags,
+    self, ETag, Listing, Position, Preconditions, PrefixQuery, Representation, Response,
+    SizeLimits, TextFormat, flags,
 };
 use crate::core::store::{IndexedStore, Scope, Topic, WakeAt};
 use crate::http::connection::HttpConnection;
@@ -16,6 +16,7 @@ use crate::http::pause::{Interrupt, Pause, TimeSlice};
 use crate::http::request::RequestWait;
 use crate::http::watch::{Watch, Watched};
 use crate::node::{LockedStore, Node, wall_ms};
+use crate::text::body::NeedsMemory;
 use std::sync::Arc;
 
 /// A read of more keys or more bytes needs a long time slice.

@@ -1,9 +1,10 @@
 //! Formats the list of members: in full for `/peers`, and shortened for log and error messages. A
 //! *member* is an address at which this node contacts a peer.
 
-use crate::api::{TextFormat, json};
+use crate::api::TextFormat;
 use crate::core::gossip::group;
 use crate::core::gossip::{Member, Members, ReplicaCount, Replication};
+use crate::text::json;
 
 /// The most peers that a message names.
 const MAX_NAMED_PEERS: usize = 10;

@@ -1,9 +1,9 @@
 //! What the log and the problem `full` say when the map lacks room.
 
-use crate::api::units::readable_size;
 use crate::api::{ProblemKind, Response};
 use crate::core::gossip::{GossipState, LargerPod};
 use crate::sys::limiter::Limiter;
+use crate::text::units::readable_size;
 
 /// A full map stays full for long, and each line has the whole account.
 const LINES_A_MINUTE: u32 = 1;

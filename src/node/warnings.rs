@@ -2,7 +2,6 @@
 //! This file also remembers what has been reported, so that the log does not repeat itself.
 
 use super::members::join_abridged;
-use crate::api::encoding::format_key_count;
 use crate::api::flags::cure_for_string;
 use crate::api::problems::ProblemKind;
 use crate::core::gossip::{Cause, Members, Ready};
@@ -10,6 +9,7 @@ use crate::core::store::{ClockStep, Entry, key_hash};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::logger::abridged;
 use crate::sys::sync::lock;
+use crate::text::encoding::format_key_count;
 use std::net::SocketAddr;
 use std::sync::Mutex;
 

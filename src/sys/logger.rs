@@ -5,11 +5,11 @@
 //! thousands of lines at once. Those lines wait in a second queue, so that they cannot crowd out
 //! other lines.
 
-use crate::api::log_fields::{LogValue, quoted};
 use crate::sys::clock;
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
+use crate::text::log_fields::{LogValue, quoted};
 use log::{Level, LevelFilter, Log, Metadata, Record};
 use std::collections::VecDeque;
 use std::io::{self, Write};
@@ -19,7 +19,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread::ThreadId;
 use std::time::Duration;
 
-pub use crate::api::log_fields::LogFormat;
+pub use crate::text::log_fields::LogFormat;
 
 /// The number of panics in this process so far. Each one is our bug.
 pub static PANICS: AtomicU64 = AtomicU64::new(0);

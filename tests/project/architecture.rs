@@ -8,17 +8,18 @@ use crate::source::{code, sources, without_tests};
 /// The folders of `src` in reading order, each with the other folders that its files may import.
 ///
 /// Files beside the folders have rows of their own.
-const FOLDERS: [(&str, &[&str]); 10] = [
+const FOLDERS: [(&str, &[&str]); 11] = [
+    ("text", &[]),
     ("core", &[]),
-    ("api", &["core"]),
-    ("sys", &["api"]),
+    ("api", &["text", "core"]),
+    ("sys", &["text"]),
     ("config", &["core", "sys"]),
-    ("node", &["core", "api", "sys", "config"]),
+    ("node", &["text", "core", "api", "sys", "config"]),
     ("peer", &["core", "sys", "config", "node"]),
-    ("http", &["core", "api", "sys", "config", "node", "peer"]),
+    ("http", &["text", "core", "api", "sys", "config", "node", "peer"]),
     ("daemon", &["core", "sys", "config", "node", "peer", "http"]),
-    ("cli", &["api", "sys", "config", "daemon"]),
-    ("lib", &["core", "api", "sys", "config", "node", "peer", "http", "daemon", "cli"]),
+    ("cli", &["text", "core", "api", "sys", "config", "daemon"]),
+    ("lib", &["text", "core", "api", "sys", "config", "node", "peer", "http", "daemon", "cli"]),
 ];
 
 const NO_FOLDERS: [&str; 0] = [];
@@ -65,7 +66,7 @@ fn folders_import_only_folders_before_them() {
                mod tests {\n    use crate::daemon;";
     assert_eq!(named_folders(bad), ["api", "core", "http"]);
     assert_eq!(forbidden_imports("core/store.rs", bad), ["api", "http"]);
-    assert_eq!(forbidden_imports("api/json.rs", bad), ["http"]);
+    assert_eq!(forbidden_imports("api/map.rs", bad), ["http"]);
     assert_eq!(forbidden_imports("http/server.rs", bad), NO_FOLDERS);
 
     for (name, text) in sources().iter().filter(|(name, _)| *name != "main.rs") {

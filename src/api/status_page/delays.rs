@@ -3,10 +3,10 @@
 //!
 //! The histogram has a bucket for each bound in `DELAY_BOUNDS_MS`, and one more for longer delays.
 
-use crate::api::encoding::Sink;
-use crate::api::units::readable_duration;
 use crate::core::duration::format_seconds;
 use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
+use crate::text::encoding::Sink;
+use crate::text::units::readable_duration;
 use std::time::Duration;
 
 const BUCKETS: usize = DELAY_BOUNDS_MS.len() + 1;

@@ -3,10 +3,10 @@
 use super::links::{MAX_PARAMETER_BYTES, enclosing_folder, open_link, write_trail};
 use super::text::{MAX_HTML_BYTES, NOT_CAUGHT_UP, pod_name, readable_time, write_facts};
 use super::value::{Shown, write_value};
-use crate::api::encoding::Sink;
 use crate::api::pod_names::PodNames;
-use crate::api::units::{readable_duration, readable_size};
 use crate::core::store::{Entry, Store, Version};
+use crate::text::encoding::Sink;
+use crate::text::units::{readable_duration, readable_size};
 
 /// How much of the page a default may take that a value hides.
 const MAX_HIDDEN_DEFAULT_BYTES: usize = 8 * 1024;

@@ -4,7 +4,7 @@
 //! would resolve `..` and a proxy might merge slashes.
 
 use super::text::{NAME_COLUMNS, write_name};
-use crate::api::encoding::percent_encode;
+use crate::text::encoding::percent_encode;
 
 /// What ends the name of a folder.
 pub const SEPARATOR: &str = "/";

@@ -7,11 +7,11 @@ use super::links::{MAX_PARAMETER_BYTES, SEPARATOR, enclosing_folder, open_link, 
 use super::text::{
     MAX_HTML_BYTES, NAME_COLUMNS, NOT_CAUGHT_UP, escape, pod_name, write_excerpt, write_name,
 };
-use crate::api::encoding::Sink;
 use crate::api::listing::Listing;
 use crate::api::pod_names::PodNames;
-use crate::api::units::readable_duration;
 use crate::core::store::{Entry, IndexedStore, Store};
+use crate::text::encoding::Sink;
+use crate::text::units::readable_duration;
 
 /// The most folders and keys of the top level, and the most latest writes, on the front page.
 const MAX_TOP_LEVEL: usize = 24;

@@ -24,10 +24,10 @@ pub use self::peers::write_peers;
 pub use self::text::MAX_HTML_BYTES;
 
 use self::links::SEPARATOR;
-use crate::api::encoding::Sink;
 use crate::api::listing::{Listing, parse_key};
 use crate::api::request::Parameters;
 use crate::api::response::Response;
+use crate::text::encoding::Sink;
 
 /// The most rows on the page of a folder or a search.
 const MAX_LISTED: usize = 100;
@@ -192,7 +192,7 @@ mod tests {
             dl div dt dd nav ul li form input button table tr th td pre svg path line text footer";
 
         let keys = [SCRIPT.to_owned(), format!("{SCRIPT}/{SCRIPT}")];
-        let json = format!("[{}]", crate::api::json::quoted(SCRIPT));
+        let json = format!("[{}]", crate::text::json::quoted(SCRIPT));
         for value in [SCRIPT.as_bytes(), json.as_bytes(), b"\xff<script>"] {
             for view in views(SCRIPT, SCRIPT) {
                 let page = render(&view, &mut store_with(&keys, value), SCRIPT);

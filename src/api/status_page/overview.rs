@@ -1,9 +1,9 @@
 //! The top of the status page: this pod's name, state, main figures and problems.
 
 use super::text::{NAME_COLUMNS, escape, write_facts};
-use crate::api::encoding::Sink;
 use crate::api::problems::{Problem, ProblemKind};
-use crate::api::units::{readable_duration, readable_size};
+use crate::text::encoding::Sink;
+use crate::text::units::{readable_duration, readable_size};
 
 /// The longest reason for not being ready, and observation of a problem, that are shown.
 const REASON_COLUMNS: usize = 100;

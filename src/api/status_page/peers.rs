@@ -1,10 +1,10 @@
 //! The peers on the status page, and whether each has the same map as this pod.
 
 use super::text::pod_name;
-use crate::api::encoding::Sink;
 use crate::api::pod_names::PodNames;
-use crate::api::units::readable_duration;
 use crate::core::gossip::{Member, Members};
+use crate::text::encoding::Sink;
+use crate::text::units::readable_duration;
 
 /// The most rows of the table. Peers that agree come last, so they are omitted first.
 const MAX_SHOWN_PEERS: usize = 12;

@@ -1,9 +1,9 @@
 //! Formats text for the status page: escapes arbitrary text and bytes for HTML.
 
-use crate::api::encoding::{Sink, leading_text};
 use crate::api::pod_names::PodNames;
-use crate::api::units::readable_size;
-use crate::api::unprintable::is_invisible;
+use crate::text::encoding::{Sink, leading_text};
+use crate::text::units::readable_size;
+use crate::text::unprintable::is_invisible;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// The longest page, and the memory that is reserved for each.

@@ -1,8 +1,8 @@
 //! A whole value on the status page: text as it is, JSON indented, and other bytes as a hex dump.
 
 use super::text::{MAX_HTML_BYTES, escape_char};
-use crate::api::encoding::{Sink, leading_text};
 use crate::api::json_input::Json;
+use crate::text::encoding::{Sink, leading_text};
 
 const DUMP_LINES: usize = 16;
 const DUMP_LINE_BYTES: usize = 16;

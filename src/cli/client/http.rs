@@ -3,7 +3,7 @@
 use crate::api::decoding::{decode_field, split_fields};
 use crate::api::routes::{DEFAULT_REPLICAS_WAIT_MS, MAX_WAIT_MS};
 use crate::cli::error::{CommandResult, failed};
-use crate::config::parse_duration;
+use crate::core::duration::parse_duration;
 use socket2::Socket;
 use std::io::{self, ErrorKind, Read, Write};
 use std::time::Duration;

@@ -10,12 +10,13 @@ pub(super) use server_address::LOCALHOST;
 
 use self::http::{ClientRequest, Header, SHORT_TIMEOUT};
 use self::server_address::ServerAddress;
-use crate::api::encoding::percent_encode;
 use crate::api::response::FORM;
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandResult, failed, usage};
-use crate::config::{MAX_VALUE_BYTES, VERSION};
+use crate::config::VERSION;
+use crate::core::wire::MAX_VALUE_BYTES;
 use crate::daemon;
+use crate::text::encoding::percent_encode;
 use socket2::Socket;
 use std::cell::{Cell, RefCell};
 use std::io;

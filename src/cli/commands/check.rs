@@ -1,7 +1,5 @@
 //! The `check` command: prints the problems of one sidecar, or of every pod behind a Service.
 
-use crate::api::encoding::Sink;
-use crate::api::json;
 use crate::api::problems::{PENDING_LABEL, POLICY_ADVICE, ProblemKind};
 use crate::api::room::ROOM_HEADER;
 use crate::cli::client::{self, ApiClient, ClientResponse};
@@ -9,7 +7,10 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandError, CommandResult, ErrorCause, failed, usage};
 use crate::cli::output::{note, print};
 use crate::config::{Config, Host};
-use crate::daemon::{dns_lag_ms, look_up_once, real_name};
+use crate::core::gossip::dns_lag_ms;
+use crate::daemon::{look_up_once, real_name};
+use crate::text::encoding::Sink;
+use crate::text::json;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};

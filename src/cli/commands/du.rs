@@ -5,14 +5,14 @@
 //! exec` a command shares the sidecar's memory limit.
 
 use super::scan::scan;
-use crate::api::encoding::Sink;
-use crate::api::json;
 use crate::api::listing::folder_of;
 use crate::api::room::ROOM_HEADER;
 use crate::cli::client::{ApiClient, ClientResponse};
 use crate::cli::error::CommandResult;
 use crate::cli::output::{note, print, printable, stdout_is_terminal};
-use crate::daemon::cost_of;
+use crate::core::store::cost_of;
+use crate::text::encoding::Sink;
+use crate::text::json;
 
 const DEFAULT_SEPARATOR: &str = "/";
 

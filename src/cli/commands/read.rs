@@ -3,13 +3,13 @@
 use super::follow::{LongPoller, RetryPolicy, wait_for_value};
 use super::scan::{Reader, scan};
 use crate::api::decoding::decode_path;
-use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::listing::folder_of;
 use crate::api::response::JSON;
 use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, ErrorCause, failed, succeed_if};
 use crate::cli::output::{format_pair, note, print, print_pair, stdout_is_terminal};
+use crate::text::json;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 

@@ -2,11 +2,11 @@
 //! a JSON object for each key. `export` prints NDJSON too.
 
 use crate::api::decoding::decode_path;
-use crate::api::json;
 use crate::api::json_input::Json;
 use crate::api::response::NDJSON;
 use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
 use crate::cli::error::{CommandResult, failed};
+use crate::text::json;
 
 /// The header that asks a sidecar for NDJSON.
 pub const ACCEPT_NDJSON: (&str, &str) = ("Accept", NDJSON);

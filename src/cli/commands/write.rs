@@ -3,7 +3,6 @@
 use super::input::{note_if_terminal, read_value};
 use super::read::explain_absence;
 use super::scan::{JsonLine, read_key, scan};
-use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::flags::cure_for_string;
 use crate::api::request::MAX_KEYS_TARGET_BYTES;
 use crate::cli::client::{ApiClient, ClientResponse, map_target, with_parameter};
@@ -11,6 +10,7 @@ use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandResult, failed, succeed_if, usage};
 use crate::cli::output::{note, print, print_pair, stdout_is_terminal};
 use crate::config::Config;
+use crate::text::encoding::{format_key_count, percent_encode};
 
 pub fn put(client: &ApiClient<'_>, key: &str, value: &[u8]) -> CommandResult {
     let line = client.command_line();

@@ -1,6 +1,6 @@
 //! The buffer in which the head of a response is put together.
 
-use crate::api::encoding::Sink;
+use crate::text::encoding::Sink;
 use std::fmt;
 
 /// Enough for the usual head.

@@ -4,11 +4,11 @@ use super::date::http_date;
 use super::head_buffer::HeadBuffer;
 use super::request_head::{HttpVersion, Persistence};
 use crate::api::ETag;
-use crate::api::encoding::Sink;
 use crate::api::response::{EVENT_STREAM, HTML, Response};
 use crate::api::room::ROOM_HEADER;
 use crate::core::store::write_hex;
 use crate::sys::clock;
+use crate::text::encoding::Sink;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// Defence in depth for the status page, which shows keys and values.

@@ -3,8 +3,8 @@
 mod gauges;
 
 use self::gauges::gauges;
+use crate::api::TextFormat;
 use crate::api::problems::ProblemKind;
-use crate::api::{TextFormat, json};
 use crate::config::{COMMIT, VERSION};
 use crate::core::duration::format_seconds;
 use crate::core::gossip::group;
@@ -13,6 +13,7 @@ use crate::node::metrics::{COUNTERS, LATENCY_BOUNDS_NS, Latencies, Metrics};
 use crate::node::problems::problems;
 use crate::node::state::Node;
 use crate::sys::sync::lock;
+use crate::text::json;
 use std::fmt::Display;
 use std::time::Duration;
 

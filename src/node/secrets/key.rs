@@ -1,6 +1,6 @@
 //! A gossip key: the secret that the nodes of a cluster share to encrypt their connections.
 
-use crate::api::encoding::base64;
+use crate::text::encoding::base64;
 use snow::params::{CipherChoice, DHChoice, HashChoice};
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use snow::types::{Cipher, Dh, Hash, Random};

@@ -4,8 +4,8 @@
 //! typo.
 
 use super::key::Key;
-use crate::api::encoding::base64;
 use crate::sys::text::TextLines;
+use crate::text::encoding::base64;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;

@@ -6,7 +6,7 @@ use super::writer::{BatchItem, BatchWriter};
 use crate::cli::commands::input::MAX_HELD_BYTES;
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::cli::output::note;
-use crate::daemon::{BadJournal, Rejection, read_records};
+use crate::core::disk::{BadJournal, Rejection, read_records};
 use crate::sys::clock;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};

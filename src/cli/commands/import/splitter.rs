@@ -8,7 +8,7 @@ use crate::api::json_input::{Json, SyntaxError};
 use crate::cli::client::ApiClient;
 use crate::cli::commands::input::{MAX_HELD_BYTES, MAX_HELD_MIB, SHORT_INPUT_BYTES, unreadable};
 use crate::cli::error::{CommandError, CommandResult, usage};
-use crate::config::MAX_KEY_BYTES;
+use crate::core::wire::MAX_KEY_BYTES;
 use crate::sys::text::TextLines;
 
 /// The longest escape in JSON, `\u0000`, which stands for one byte.

@@ -1,12 +1,12 @@
 //! Writes the keys of an import to the sidecar in batches, counts how many were written, skipped or
 //! rejected, and prints progress and warnings on stderr.
 
-use crate::api::encoding::{format_key_count, percent_encode};
 use crate::api::pairs::MAX_FORM_KEYS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
 use crate::cli::commands::write::FlagCheck;
 use crate::cli::error::CommandResult;
 use crate::cli::output::note;
+use crate::text::encoding::{format_key_count, percent_encode};
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 

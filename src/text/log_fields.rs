@@ -3,9 +3,9 @@
 //! Text from a client is a JSON string in both formats, so that no value can forge a field or a
 //! line, and a script gets the exact bytes back.
 
-use crate::api::encoding::Sink;
-use crate::api::json;
-use crate::api::unprintable::is_invisible;
+use crate::text::encoding::Sink;
+use crate::text::json;
+use crate::text::unprintable::is_invisible;
 use std::fmt::Display;
 
 /// `GOSSIP_LOG_FORMAT`.

@@ -86,7 +86,7 @@ pub fn format_key_count(count: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::base64::{decode, encode};
-    use crate::api::body::measure;
+    use crate::text::body::measure;
     use proptest::prelude::*;
 
     proptest! {

@@ -3,8 +3,8 @@
 //! [`string`] and [`value`] write to a [`Sink`], so that a body can be measured before it is built.
 //! [`quoted`] and [`object`] return a `String`, for small reports.
 
-use crate::api::body::measure;
-use crate::api::encoding::{Sink, base64};
+use crate::text::body::measure;
+use crate::text::encoding::{Sink, base64};
 
 /// How much escaping may add to a value beyond doubling it. Short values thus stay readable.
 const ESCAPE_ALLOWANCE_BYTES: usize = 64;

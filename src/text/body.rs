@@ -4,7 +4,7 @@
 //! first. The function that writes a body can therefore be run twice: by [`measure`], which only
 //! counts the bytes, and by [`build`], which keeps them.
 
-use crate::api::encoding::Sink;
+use crate::text::encoding::Sink;
 use std::fmt;
 
 /// Returns a buffer for a body of the given length, or `None` if there is no memory for it now.
