@@ -462,7 +462,7 @@ impl Node {
 
         let previous = previous.map(|exchange| exchange.summary());
         params.protocol_version = previous.map_or(1, |summary| summary.next_protocol_version);
-        params.watermarks_told = previous.and_then(|summary| summary.watermarks_told);
+        params.watermark_level = previous.and_then(|summary| summary.watermark_level);
         Exchange::initiate(params, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
     }
 

@@ -11,7 +11,7 @@ pub enum Pause {
     Input,
     /// For the client to read.
     Output,
-    /// For its turn at memory, or at a place among the connections.
+    /// For its turn at memory, or at a connection slot.
     Queue,
     /// For what its [`Watch`](super::watch::Watch) names.
     Watch,

@@ -11,7 +11,7 @@ use crate::http::pause::{Interrupt, Pause, TimeSlice};
 use crate::http::reports;
 use crate::http::request::{Request, reserve_for_operation};
 use crate::http::watch::Watch;
-use crate::node::memory::ConnectionPlace;
+use crate::node::memory::ConnectionSlot;
 use crate::node::{Accepted, Counter, Memory, Node, SessionId};
 use crate::sys::sync::Counted;
 use std::mem::{replace, swap, take};
@@ -29,7 +29,7 @@ const MAX_STATES_AT_ONCE: usize = 16;
 pub struct HttpSession {
     pub connection: HttpConnection,
     state: RequestState,
-    place: ConnectionPlace,
+    slot: ConnectionSlot,
     /// See [`Accepted::counts`].
     _counts: [Counted; 2],
     /// That of the current run.
@@ -41,7 +41,7 @@ pub struct HttpSession {
 }
 
 enum RequestState {
-    /// The connection has no place within `MAX_CONNECTIONS` yet.
+    /// The connection has no slot within `MAX_CONNECTIONS` yet.
     Unadmitted,
     ReadingHead,
     ReadingBody(Box<Request>),
@@ -66,7 +66,7 @@ impl HttpSession {
         Self {
             connection: HttpConnection::new(socket, transport, id, requests, responses),
             state: RequestState::Unadmitted,
-            place: connections.place(id),
+            slot: connections.slot(id),
             _counts: counts,
             time_slice: TimeSlice::Short,
             request_began: Instant::now(),
@@ -125,9 +125,9 @@ impl HttpSession {
         Some(Pause::Others)
     }
 
-    /// A health probe needs no place. Any other request stays in the input until it has one.
+    /// A health probe needs no slot. Any other request stays in the input until it has one.
     fn seek_admission(&mut self, node: &Node) -> NextState {
-        if node.memory.connections.admit(&mut self.place).is_ok() {
+        if node.memory.connections.admit(&mut self.slot).is_ok() {
             self.connection.expect_head();
             return NextState::Continue(RequestState::ReadingHead);
         }

@@ -30,7 +30,7 @@ const USUAL_EVENTS: EventFlags = EventFlags::IN.union(EventFlags::RDHUP).union(E
 /// The most connections that are accepted before the open ones are served again.
 const MAX_ACCEPTED_AT_ONCE: usize = 64;
 
-/// How often to look for room while clients wait for a place.
+/// How often to check for a free connection slot while clients wait for one.
 const ROOM_INTERVAL: Duration = Duration::from_millis(20);
 
 /// For how long a worker begins long work before it looks for short work again.

@@ -84,7 +84,8 @@ fn fields(member: &Member, uptime_ms: u64) -> Fields {
     let number = |name, value| Field { name, value, is_number: true };
 
     let elapsed_ms = process.map(|process| uptime_ms.saturating_sub(process.exchanged_at_ms));
-    let state = process.map(|process| if process.agrees() { "agree" } else { "differ" });
+    let state =
+        process.map(|process| if process.found_no_difference() { "agree" } else { "differ" });
     let offset_ms = process.and_then(|process| process.clock_offset_ms);
 
     [

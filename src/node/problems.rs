@@ -131,6 +131,8 @@ struct Inspection<'a> {
 }
 
 impl Inspection<'_> {
+    /// The detector of each kind. The match has no catch-all arm, so a new kind does not compile
+    /// until it has a detector, or is named among those that occur only as incidents.
     fn find_in_state(&self, kind: ProblemKind) -> Option<Symptom> {
         match kind {
             ProblemKind::NotListed => self.not_listed().or_else(|| self.newcomer_not_listed()),
@@ -140,11 +142,11 @@ impl Inspection<'_> {
             ProblemKind::NotHeadless => self.not_headless(),
             ProblemKind::Refused => self.refused(),
             ProblemKind::KeysMissing => self.keys_missing(),
-            ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
-            ProblemKind::Proxied if self.node.is_proxied.load(Relaxed) => {
-                Some(Symptom::Pending(describe_proxy()))
+            ProblemKind::PeersUnreachable => {
+                self.peers_unreachable().filter(|_| !self.is_link_slow())
             }
-            ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
+            ProblemKind::Proxied => self.proxied(),
+            ProblemKind::SlowLink => self.peers_unreachable().filter(|_| self.is_link_slow()),
             ProblemKind::ClockOffset => self.clock_fault.map(describe_clock_fault),
             ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Symptom::Problem),
             ProblemKind::Full => self.full(),
@@ -152,8 +154,7 @@ impl Inspection<'_> {
             ProblemKind::ConnectionLimit => self.connection_limit(),
             ProblemKind::DefaultsUnreadable => self.defaults_unreadable(),
             ProblemKind::SecretFileInvalid => self.secret_file_invalid(),
-            // The other kinds occur only as incidents.
-            _ => None,
+            ProblemKind::SnapshotSetAside | ProblemKind::SmallMtu => None,
         }
     }
 
@@ -259,8 +260,12 @@ impl Inspection<'_> {
         self.failing_peers("no exchange with", |member| !is_refusing(member))
     }
 
+    fn proxied(&self) -> Option<Symptom> {
+        self.node.is_proxied.load(Relaxed).then(|| Symptom::Pending(describe_proxy()))
+    }
+
     fn is_link_slow(&self) -> bool {
-        self.node.transfers.is_link_slow(self.uptime_ms)
+        self.node.large_records.is_link_slow(self.uptime_ms)
     }
 
     fn full(&self) -> Option<Symptom> {
@@ -404,7 +409,7 @@ fn describe<'a>(peers: impl Iterator<Item = &'a Member>) -> String {
 mod tests {
     use super::*;
     use crate::config::Config;
-    use crate::core::gossip::Resolution::{self, Complete, NotYet};
+    use crate::core::gossip::Resolution::{self, Complete, NoRecords};
     use crate::node::Secrets;
 
     const FIRST: usize = 0;
@@ -441,9 +446,9 @@ mod tests {
     #[test]
     fn a_service_that_is_deleted_under_a_running_pod_is_a_problem() {
         let node = lone_pod();
-        assert!(look_up(&node, FIRST, NotYet, 100).starts_with("# not_listed"));
+        assert!(look_up(&node, FIRST, NoRecords, 100).starts_with("# not_listed"));
 
-        let text = look_up(&node, FIRST, NotYet, 135);
+        let text = look_up(&node, FIRST, NoRecords, 135);
         assert!(text.starts_with("not_listed: DNS lists nobody under shop-gossip"), "{text}");
         assert_eq!(look_up(&node, FIRST, listing(), 136), "");
     }
@@ -451,11 +456,11 @@ mod tests {
     #[test]
     fn an_empty_ready_service_is_mentioned_once_dns_has_caught_up_and_counts_after_five_minutes() {
         let node = lone_pod();
-        assert_eq!(look_up(&node, SECOND, NotYet, 100), "");
-        assert_eq!(look_up(&node, SECOND, NotYet, 134), "");
-        assert!(look_up(&node, SECOND, NotYet, 399).starts_with("# none_ready"));
+        assert_eq!(look_up(&node, SECOND, NoRecords, 100), "");
+        assert_eq!(look_up(&node, SECOND, NoRecords, 134), "");
+        assert!(look_up(&node, SECOND, NoRecords, 399).starts_with("# none_ready"));
 
-        let text = look_up(&node, SECOND, NotYet, 400);
+        let text = look_up(&node, SECOND, NoRecords, 400);
         assert!(text.starts_with("none_ready: READY_DNS_NAME lists nobody under shop-ready"));
         assert!(text.contains("missing or misspelt") && text.contains("application is ready"));
         assert_eq!(look_up(&node, SECOND, listing(), 401), "");

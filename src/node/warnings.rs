@@ -4,7 +4,7 @@
 use super::members::join_abridged;
 use crate::api::flags::cure_for_string;
 use crate::api::problems::ProblemKind;
-use crate::core::gossip::{Cause, Members, Ready};
+use crate::core::gossip::{DegradedCause, Members, Ready};
 use crate::core::store::{ClockStep, Entry, key_hash};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::sys::logger::abridged;
@@ -187,17 +187,19 @@ impl DroppedKeys {
 }
 
 /// What the log and the problem `keys_missing` say about a degraded node.
-pub fn describe_missing_keys(cause: Cause) -> String {
+pub fn describe_missing_keys(cause: DegradedCause) -> String {
     let circumstance = match cause {
-        Cause::UnreachedPod => {
+        DegradedCause::UnreachedPod => {
             "by a timeout while another pod was listed in DNS but had not sent the map"
         }
-        Cause::UnreadFiles => "while another pod could not read its SNAPSHOT_FILE",
-        Cause::MissedPod => {
+        DegradedCause::UnreadFiles => "while another pod could not read its SNAPSHOT_FILE",
+        DegradedCause::MissedPod => {
             "without copying the map from a pod that was serving, or that has left since"
         }
-        Cause::SilentDns => "by a timeout while DNS did not answer",
-        Cause::Inherited => "after copying its keys from a pod or file that may have lacked some",
+        DegradedCause::SilentDns => "by a timeout while DNS did not answer",
+        DegradedCause::Inherited => {
+            "after copying its keys from a pod or file that may have lacked some"
+        }
     };
     format!("keys may be missing: this pod became ready {circumstance}")
 }

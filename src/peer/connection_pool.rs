@@ -102,8 +102,8 @@ pub struct Outbound {
     /// The wire version in which the next exchange begins.
     pub version: u64,
     pub push: PushSupport,
-    /// See [`Summary::watermarks_told`](crate::core::exchange::Summary).
-    pub watermarks_told: Option<u64>,
+    /// See [`Summary::watermark_level`](crate::core::exchange::Summary).
+    pub watermark_level: Option<u64>,
     /// See [`KnownToHave`](crate::core::store::KnownToHave).
     pub pushed_revision: u64,
     /// Whether the segment size is limited, because the path seems to drop large packets.
@@ -119,7 +119,7 @@ impl Outbound {
             input: Vec::new(),
             version: *WIRE_VERSIONS.start(),
             push: PushSupport::Offered,
-            watermarks_told: None,
+            watermark_level: None,
             pushed_revision: 0,
             has_small_packets,
             full_since: None,

@@ -57,7 +57,7 @@ impl Links {
         *self.lock() = LinkState::new(&self.node);
     }
 
-    /// Sends the local writes, unless they come so fast that they had better travel together.
+    /// Sends the local writes, unless they come so fast that they are batched.
     pub fn send_writes(&self) {
         self.node.note_map_changed();
         if self.is_left_to_gossip.load(Relaxed) {
@@ -146,7 +146,7 @@ impl Links {
         if effects.has_degraded_changed {
             node.publish_degraded();
         }
-        node.is_resting.store(state.gossip.is_resting(), Relaxed);
+        node.is_idle.store(state.gossip.is_idle(), Relaxed);
         if state.gossip.holds_writes() {
             self.is_left_to_gossip.store(true, Relaxed);
         }
@@ -207,7 +207,7 @@ impl LinkState {
         let mut scheduler = Scheduler::new(interval_ms, now_ms, fastrand::Rng::new());
         scheduler.announce(now_ms);
         if !config.is_sync_interval_set {
-            scheduler.allow_rest(config.tombstone_ttl.as_millis() as u64);
+            scheduler.enable_idle_backoff(config.tombstone_ttl.as_millis() as u64);
         }
 
         // The new loop has to be run, and to be told of the next write.

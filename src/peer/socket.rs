@@ -2,10 +2,11 @@
 //! traffic.
 //!
 //! A peer must send its first line within a short timeout. After that, the deadlines depend on the
-//! progress of the exchange: see [`Pace`].
+//! progress of the exchange: see [`ExchangeTimeouts`].
 
 use crate::core::exchange::{
-    EXCHANGE_GRACE_MS, Fresh, MAX_SILENCE_MS, ONE_PACKET_BYTES, Pace, SMALL_SEGMENT_BYTES,
+    EXCHANGE_GRACE_MS, ExchangeTimeouts, Fresh, MAX_SILENCE_MS, ONE_PACKET_BYTES,
+    SMALL_SEGMENT_BYTES,
 };
 use crate::core::gossip::Epoch;
 use crate::node::{Counter, Node};
@@ -76,7 +77,7 @@ pub struct PeerSocket {
 
 /// How far the current exchange has come.
 pub struct ExchangeProgress {
-    pub pace: Pace,
+    pub timeouts: ExchangeTimeouts,
     first_line_awaited_since_ms: u64,
     pub received_bytes: u64,
     /// Whether the peer has sent a whole line that cannot be a replay.
@@ -85,8 +86,13 @@ pub struct ExchangeProgress {
 
 impl ExchangeProgress {
     pub fn new(now_ms: u64) -> Self {
-        let pace = Pace::new(now_ms);
-        Self { pace, first_line_awaited_since_ms: now_ms, received_bytes: 0, has_first_line: false }
+        let timeouts = ExchangeTimeouts::new(now_ms);
+        Self {
+            timeouts,
+            first_line_awaited_since_ms: now_ms,
+            received_bytes: 0,
+            has_first_line: false,
+        }
     }
 }
 
@@ -284,7 +290,7 @@ impl PeerSocket {
         if self.is_unproven_caller {
             self.progress.first_line_awaited_since_ms + stall_ms
         } else {
-            self.progress.pace.deadline_ms(since_ms, stall_ms)
+            self.progress.timeouts.deadline_ms(since_ms, stall_ms)
         }
     }
 
@@ -342,12 +348,12 @@ impl PeerSocket {
 
     fn record_progress(&mut self, bytes: u64) {
         let now_ms = self.node.uptime_ms();
-        self.progress.pace.record_progress(bytes, now_ms);
+        self.progress.timeouts.record_progress(bytes, now_ms);
 
-        let is_slow = self.progress.pace.is_slow();
+        let is_slow = self.progress.timeouts.is_slow();
         let is_trickle = bytes < SMALL_SEGMENT_BYTES as u64 / 2;
         if is_slow && !is_trickle && self.is_with_member() {
-            self.node.transfers.note_slow_progress(now_ms);
+            self.node.large_records.note_slow_progress(now_ms);
         }
 
         // Without this timeout the kernel goes on sending for minutes, even after a close, and may
@@ -376,14 +382,14 @@ impl PeerSocket {
 
     /// Says which limit was reached. Only silence counts as [`ErrorKind::TimedOut`].
     fn deadline_error(&self, since_ms: u64, now_ms: u64) -> io::Error {
-        let ExchangeProgress { pace, has_first_line, first_line_awaited_since_ms, .. } =
+        let ExchangeProgress { timeouts, has_first_line, first_line_awaited_since_ms, .. } =
             self.progress;
         let deadline_ms = self.deadline_ms(since_ms);
 
         if !has_first_line {
             timed_out("no answer within", deadline_ms.saturating_sub(first_line_awaited_since_ms))
-        } else if pace.is_trickling(now_ms) {
-            io::Error::other(format!("too slow: only a trickle after {} bytes", pace.bytes()))
+        } else if timeouts.is_trickling(now_ms) {
+            io::Error::other(format!("too slow: only a trickle after {} bytes", timeouts.bytes()))
         } else {
             timed_out("stalled for", deadline_ms.saturating_sub(since_ms))
         }
@@ -415,7 +421,7 @@ impl Read for PeerSocket {
         self.record_progress(received as u64);
         if std::mem::take(&mut self.unanswered_bytes) > 0 {
             self.delivered_bytes = None;
-            self.progress.pace.record_answer();
+            self.progress.timeouts.record_answer();
         }
         self.node.metrics.add(Counter::BytesReceived, received as u64);
         Ok(received)

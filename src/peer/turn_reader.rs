@@ -148,10 +148,10 @@ impl<'a> TurnReader<'a> {
         let now_ms = self.node.uptime_ms();
         let left_ms = socket.deadline_ms(now_ms).saturating_sub(now_ms);
         let timeout =
-            Duration::from_millis(if socket.progress.pace.is_slow() { 0 } else { left_ms });
+            Duration::from_millis(if socket.progress.timeouts.is_slow() { 0 } else { left_ms });
 
         let permit = self.acquire_permit(&self.node.memory.peers.received_records, timeout);
-        self.connection.socket.progress.pace.record_own_delay(self.node.uptime_ms() - now_ms);
+        self.connection.socket.progress.timeouts.record_own_delay(self.node.uptime_ms() - now_ms);
         permit.ok_or_else(|| io::Error::other("too many large records at a time"))
     }
 

@@ -14,7 +14,7 @@ use gossip_sidecar::internals::core::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, 
 use gossip_sidecar::internals::core::exchange::{
     Completeness, ExchangeParams, MAX_PENDING, Summary,
 };
-use gossip_sidecar::internals::core::gossip::{Members, Rejoin, group::LoneLookUps};
+use gossip_sidecar::internals::core::gossip::{Members, Rejoin, group::SoleMemberWindow};
 use gossip_sidecar::internals::core::store::{
     Bucket, Limits, MAX_CLOCK_LEAD_MS, NodeRevision, SHARDS, SaveInterval, Store, Version,
 };
@@ -52,7 +52,7 @@ impl Restored {
         members.set_listed(&[to_address(2), to_address(4)], 0);
         self.rejoin.record_exchange(
             members,
-            &LoneLookUps::default(),
+            &SoleMemberWindow::default(),
             summary.peer.map(to_address),
             summary,
             0,
@@ -378,7 +378,7 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
         let outcome = exchange_as((&mut witness, member()), (&mut restored, params), WALL_MS);
         rejoin.record_exchange(
             &mut Members::default(),
-            &LoneLookUps::default(),
+            &SoleMemberWindow::default(),
             None,
             &outcome.responder,
             uptime_ms,
@@ -431,7 +431,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
             exchange_as((&mut restored, params), (&mut newcomer, starting), WALL_MS).initiator;
         rejoin.record_exchange(
             &mut members,
-            &LoneLookUps::default(),
+            &SoleMemberWindow::default(),
             Some(to_address(4)),
             &summary,
             uptime_ms,

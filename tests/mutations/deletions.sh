@@ -26,7 +26,7 @@ watermarks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpi
 watermarks "there is only one" store/expiry_watermarks.rs 'ms / ERA_MS
 }' 'ms / END_OF_TIME_MS
 }'
-watermarks "they are told only once" exchange/mod.rs 'if self.summary.watermarks_told != level {' 'if self.summary.watermarks_told.is_none() {'
+watermarks "they are told only once" exchange/mod.rs 'if self.summary.watermark_level != level {' 'if self.summary.watermark_level.is_none() {'
 
 absence "a guest ends an isolation" gossip/lifecycle/rejoin.rs \
     'if is_in_touch {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'
@@ -42,5 +42,5 @@ lone_pod() {
 lone_pod "one DNS answer makes a pod alone" gossip/membership/group.rs 'has_lasted && is_list' '(has_lasted || true) && is_list'
 lone_pod "a DNS outage counts as being alone" gossip/membership/group.rs '&& !members.discovery.is_silent()' ''
 lone_pod "a guest's TOMBSTONE_TTL is adopted" exchange/conclusions.rs 'if !self.summary.peer_is_draining {' 'if true {'
-lone_pod "each Job waits for a single replica" gossip/lifecycle/rejoin.rs 'Self::Alone' 'Self::ReportsExpected'
+lone_pod "each Job waits for a single replica" gossip/lifecycle/rejoin.rs 'Self::Alone' 'Self::Expected'
 lone_pod "a guest keeps a pod from being alone" gossip/membership/group.rs 'member.process().is_some() && !member.is_guest();' 'member.process().is_some();'

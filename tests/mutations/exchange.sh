@@ -4,7 +4,7 @@
 mishap "a value that a fast clock has expired counts as deleted" src/core/store/expiry_watermarks.rs \
     'expires_ms <= self.watermarks_ms[index])' 'expires_ms <= self.watermarks_ms[index] && false)'
 mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '|| !was_confirmed ||' '|| (!was_confirmed && false) ||'
-mishap "progress earns no time" src/core/exchange/pace.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
+mishap "progress earns no time" src/core/exchange/timeouts.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
 expiry "a new connection loses the ephemeral flag" src/core/wire/dialect.rs \
     'Some(_) => record.with_ephemeral(true)' 'Some(_) => record'

@@ -24,7 +24,7 @@ serving "a drain excuses an address for ever" membership/members.rs '!may_be_suc
 serving "one that only the ready Service names is no peer" membership/members.rs 'if !self.discovery.is_ready_name_silent() {' 'if false {'
 serving "the ready Service is looked up on demand only" membership/discovery.rs 'self.pause_ms(&self.ready_names[index], now_ms)' '86_400_000'
 
-last_copy "a timeout gives the map" gossip/lifecycle/degraded.rs 'self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);' 'self.ends_ms = 0;'
+last_copy "a timeout gives the map" gossip/lifecycle/degraded.rs 'self.diagnosis = find_cause(members).map_or(Diagnosis::None, Diagnosis::Found);' 'self.ends_ms = 0;'
 last_copy "the degraded state is not inherited" gossip/lifecycle/readiness.rs 'self.inherit_degraded(members, uptime_ms);' ''
 last_copy "a degraded pod claims the map" gossip/lifecycle/readiness.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
 last_copy "a pod may leave DNS unreached" gossip/membership/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
@@ -92,11 +92,11 @@ mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/memb
 mutation "DNS: one NXDOMAIN removes pods that respond" src/core/gossip/membership/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Truncated {' --test core_tests scenarios::dns
 mutation "DNS: a cached NXDOMAIN is not waited for" src/core/gossip/membership/discovery.rs \
-    'Self::Complete(_) | Self::NotYet' 'Self::Complete(_)' --test core_tests scenarios::dns
+    'Self::Complete(_) | Self::NoRecords' 'Self::Complete(_)' --test core_tests scenarios::dns
 mutation "DNS: replicas=all goes by a stale list" src/core/gossip/membership/confirmations.rs \
     'discovery.is_fresh(now_ms)' 'discovery.is_fresh(now_ms * 0)' --test core_tests scheduler::discovery
 mutation "DNS: an unlisted caller is looked up only once" src/core/gossip/membership/members.rs \
-    'hurry(now_ms)' 'hurry_once(now_ms)' --test core_tests scheduler::discovery
+    'refresh_soon(now_ms)' 'refresh_once(now_ms)' --test core_tests scheduler::discovery
 mutation "DNS: a load balancer counts as all pods" src/core/gossip/membership/group.rs \
     'members.load_balanced().is_some()' 'false' --test core_tests scheduler::discovery
 cache "only a join makes a member of an unlisted pod" membership/members.rs 'self.unlisted_peers.contact_candidates();' ''
@@ -111,7 +111,7 @@ cache "contact prolongs an unlisted peer" membership/unlisted_peers.rs 'now_ms <
 cache "the next contact counts as the first" membership/unlisted_peers.rs 'unlisted_peer.forgotten_ms = now_ms + lifetime_ms;' ''
 cache "an unlisted pod counts like a listed one" membership/confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
 cache "an unlisted pod never counts" membership/confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
-cache "an answer without the pod is believed" membership/discovery.rs 'Self::Complete(_) | Self::NotYet' 'Self::NotYet'
+cache "an answer without the pod is believed" membership/discovery.rs 'Self::Complete(_) | Self::NoRecords' 'Self::NoRecords'
 cache "the declared time is ignored" lifecycle/readiness.rs 'if discovery.is_cache_time_declared()' 'if false'
 cache "the wait outlasts an older startup probe" lifecycle/readiness.rs 'if discovery.is_cache_time_declared()' 'if true'
 cache "a pod that is ready by the clock denies keys" lifecycle/readiness.rs 'self.phase <= Phase::AwaitingFreshDns' 'self.phase < Phase::AwaitingFreshDns'
@@ -181,7 +181,7 @@ mutation "a peer that always has more is asked for ever" src/core/gossip/members
 mutation "a large map is fetched by rounds" src/core/gossip/membership/member/call_plan.rs \
     'if moved_records { 0 }' 'if moved_records && false { 0 }' --test core_tests scheduler::pacing
 mutation "a refused caller is not looked up" src/core/gossip/schedule/scheduler.rs \
-    'Event::Refused(_) => members.discovery.hurry(now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
+    'Event::Refused(_) => members.discovery.refresh_soon(now_ms),' 'Event::Refused(_) => {}' --test core_tests scenarios::roll_outs
 mutation "truncated answers do not add up" src/core/gossip/membership/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
 mutation "rest: a node rests although nobody calls it" src/core/gossip/schedule/rounds.rs \
@@ -193,7 +193,7 @@ mutation "rest: the interval outgrows the tombstones" src/core/gossip/schedule/r
 news "a slow forwarder stays" gossip/membership/member/tree_role.rs ' && !self.is_slow' ''
 news "the rounds of a large group leave the ring" gossip/schedule/rounds.rs 'self.has_map_changed && self.is_in_order' 'self.has_map_changed && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/membership/member/process.rs \
-    'self.agreed_revision == revision' 'self.agreed_revision <= revision' --test core_tests scenarios::rest
+    'self.equal_revision == revision' 'self.equal_revision <= revision' --test core_tests scenarios::rest
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
 returning "a node that was cut off asks nobody first" gossip/lifecycle/rejoin.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'

@@ -49,4 +49,4 @@ site "a peer is written off at once" membership/group.rs 'heard_ms + discovery.l
 site "a degraded pod confirms that a key is absent" membership/confirmations.rs ' && !self.needs_peer' ''
 site "a peer that was forgotten passes for an old release" membership/members.rs 'member.process().is_some() && !member.is_load' '!member.is_load'
 site "a guest's calls erase that it is a guest" membership/members.rs ' || earlier.is_some_and(|pod| pod.is_draining)' ''
-mutation "a pod that DNS denies claims the map" src/core/gossip/membership/group.rs '!members.discovery.expects_group() && ' '' --lib readiness::
+mutation "a pod that DNS denies claims the map" src/core/gossip/membership/group.rs 'members.discovery.is_unconfigured() && ' '' --lib readiness::

@@ -59,7 +59,7 @@ room_test "files outgrow the limit" disk/saver/writer.rs 'if self.may_outgrow_qu
 
 # Large maps, and old groups.
 room_test "full maps are compared in one go" exchange/comparison.rs 'self.walk == Walk::Whole &&' 'false &&' exchange::full
-room_test "full maps are compared in every round" gossip/schedule/rounds.rs '.max(rests_until_ms)' '' scenarios::full
+room_test "full maps are compared in every round" gossip/schedule/rounds.rs '.max(paused_until_ms)' '' scenarios::full
 room "purged tombstones stay in the files" store/dirty.rs \
     'self.dropped.revivable_bytes > max_store_bytes / MAX_DROPPED_DIVISOR' 'max_store_bytes == 0'
 room_test "expired keys have the files rewritten" store/dirty.rs '!entry.is_ephemeral() || hid_unexpired_value' 'true' journal::churn

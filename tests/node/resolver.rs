@@ -10,7 +10,7 @@ mod cluster_domain;
 
 use crate::support::{eventually, free_port, fresh_ips, same, wait_until};
 use gossip_sidecar::internals::core::gossip::Resolution::{
-    self, Complete, NotYet, Truncated, Unconfirmed, Unknown,
+    self, Complete, NoRecords, Truncated, Unconfirmed, Unknown,
 };
 use gossip_sidecar::internals::peer::{Platform, Resolver};
 use server::Answer::{self, Addresses, NoData, NoSuchName, Refused, ServerFailure, Silence};
@@ -190,7 +190,7 @@ fn a_failure_is_not_taken_for_an_absent_name() {
 
     for (a, aaaa) in [(NoSuchName, NoSuchName), (NoData, NoData), (NoSuchName, ServerFailure)] {
         answer_by_family(&dns, a, aaaa);
-        eventually("the name is absent", || same(pod.look_up(), NotYet));
+        eventually("the name is absent", || same(pod.look_up(), NoRecords));
     }
 }
 
@@ -201,7 +201,7 @@ fn a_failing_second_nameserver_does_not_undo_a_denial() {
         dns.set(|_| NoSuchName);
         second.set(move |_| bad.clone());
 
-        eventually("the name is absent", || same(pod.look_up(), NotYet));
+        eventually("the name is absent", || same(pod.look_up(), NoRecords));
         assert!(second.count(|_| true) > 0);
     }
 }
@@ -214,7 +214,7 @@ fn the_denial_of_a_server_that_has_had_the_name_counts_although_the_first_is_dea
     pod.assert_finds(&v4(2));
 
     dns.set(|_| NoSuchName);
-    eventually("the name is absent", || same(pod.look_up(), NotYet));
+    eventually("the name is absent", || same(pod.look_up(), NoRecords));
 }
 
 #[test]
@@ -226,8 +226,8 @@ fn a_dead_nameserver_is_waited_for_once_and_not_in_every_domain_or_look_up() {
     dead.set(|_| Silence);
 
     let began = Instant::now();
-    assert_eq!(pod.look_up(), NotYet);
-    assert_eq!(pod.look_up(), NotYet);
+    assert_eq!(pod.look_up(), NoRecords);
+    assert_eq!(pod.look_up(), NoRecords);
 
     // Each look-up has four names, so eight timeouts would be possible.
     assert!((timeout..3 * timeout).contains(&began.elapsed()), "{:?}", began.elapsed());
@@ -469,7 +469,7 @@ fn a_slow_denial_counts_once_resolv_conf_allows_for_it() {
 
     dns.delay_by(Duration::from_secs(6));
     pod.machine.resolv_conf.lock().unwrap().push_str("options timeout:30");
-    assert_eq!(pod.look_up(), NotYet);
+    assert_eq!(pod.look_up(), NoRecords);
 }
 
 #[test]
@@ -570,7 +570,7 @@ fn a_hanging_system_resolver_is_called_once_and_its_late_answer_counts() {
     let mut hanging = machine.system.lock().unwrap();
 
     for _ in 0..3 {
-        eventually("DNS denies the name", || same(pod.look_up(), NotYet));
+        eventually("DNS denies the name", || same(pod.look_up(), NoRecords));
     }
     eventually("one call", || same(machine.system_calls.load(Relaxed), 1));
 

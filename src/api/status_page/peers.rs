@@ -24,7 +24,9 @@ enum PeerState {
     Failing,
     Differs,
     CatchingUp,
-    Agrees,
+    /// The last exchange has made the stores equal, or found them so. The page calls this "agrees",
+    /// which is less than [`Process::found_no_difference`](crate::core::gossip::Process).
+    NoDifferenceLeft,
 }
 
 impl PeerState {
@@ -36,7 +38,7 @@ impl PeerState {
         let Some(process) = peer.process() else { return Self::Unknown };
 
         match process.incomplete_since_ms() {
-            None => Self::Agrees,
+            None => Self::NoDifferenceLeft,
             Some(since_ms) if uptime_ms < since_ms + LASTING_DIFFERENCE_MS => Self::CatchingUp,
             Some(_) => Self::Differs,
         }
@@ -50,8 +52,10 @@ pub fn write_peers(out: &mut String, members: &Members, names: &PodNames, uptime
         return out.push_str("<p>No other pod is listed in DNS.</p>\n");
     }
 
-    let agreeing = peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) == PeerState::Agrees);
-    let others = peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) != PeerState::Agrees);
+    let agreeing =
+        peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) == PeerState::NoDifferenceLeft);
+    let others =
+        peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) != PeerState::NoDifferenceLeft);
     writeln!(out, "<p>{} of {} agree with this pod.</p>", agreeing.clone().count(), peers.len());
 
     write!(out, "<table>{COLUMN_TITLES}");
@@ -76,7 +80,7 @@ fn write_row(out: &mut String, peer: &Member, names: &PodNames, uptime_ms: u64) 
         PeerState::Failing => write!(out, "<td class=r>failed ×{}", peer.health.failures()),
         PeerState::Differs => out.push_str("<td class=a>differs"),
         PeerState::CatchingUp => out.push_str("<td>catching up"),
-        PeerState::Agrees => out.push_str("<td class=g>agrees"),
+        PeerState::NoDifferenceLeft => out.push_str("<td class=g>agrees"),
     }
 
     let last_exchange = last_exchange(peer, uptime_ms);

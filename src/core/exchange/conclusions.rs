@@ -42,9 +42,9 @@ pub(super) struct Conclusions<'a> {
 
 impl Conclusions<'_> {
     /// Ends the exchange on the responder's side, and returns what it tells the initiator.
-    pub fn draw_as_responder(mut self, store: &mut Store) -> Closing {
+    pub fn finish_as_responder(mut self, store: &mut Store) -> Closing {
         self.summary.given = self.summary.sent;
-        self.draw_on_either_side();
+        self.finish_on_either_side();
 
         // The revisions are left out after an exchange of several round trips that brought us
         // records, since another exchange follows and reports them. Likewise, the first exchange on
@@ -70,10 +70,10 @@ impl Conclusions<'_> {
     }
 
     /// Ends the exchange on the initiator's side.
-    pub fn draw_as_initiator(mut self, store: &mut Store, closing: &Closing) {
+    pub fn finish_as_initiator(mut self, store: &mut Store, closing: &Closing) {
         self.summary.peer = Some(closing.node);
         self.summary.given = closing.taken;
-        self.draw_on_either_side();
+        self.finish_on_either_side();
 
         if self.params.trusts_peer() {
             self.summary.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
@@ -86,7 +86,7 @@ impl Conclusions<'_> {
     }
 
     /// Records what may be concluded whoever the peer is.
-    fn draw_on_either_side(&mut self) {
+    fn finish_on_either_side(&mut self) {
         self.summary.next_protocol_version = self.dialect.next_version();
 
         // Push is offered in an optional line, which may have to wait for the next exchange.
@@ -173,7 +173,7 @@ impl Conclusions<'_> {
             && !self.summary.peer_is_draining;
         let lacks_values = store.totals().value_bytes() < peer_size.value_bytes;
         if is_peer_serving && lacks_values && !self.params.is_guest {
-            self.summary.outgrown_by = Some(peer_size);
+            self.summary.larger_peer_size = Some(peer_size);
         }
     }
 
@@ -186,7 +186,7 @@ impl Conclusions<'_> {
 
         store.proof.version_vector.inherit(self.evidence.others_seen_by_peer());
         if let Some(revision) = closing.revision_at_hello {
-            let has_watermarks = self.summary.watermarks_told.is_some();
+            let has_watermarks = self.summary.watermark_level.is_some();
             let seen = VectorItem { node: closing.node, revision, has_watermarks };
             store.record_seen(seen, self.wall_ms);
 
@@ -208,8 +208,8 @@ impl Conclusions<'_> {
         // A full peer cannot pass on the tombstones that it had no room for. So it will do only if
         // there is no better one.
         let is_best_peer = is_confirmed || (is_replica && self.params.are_other_pods_full);
-        self.summary.keeps_in_touch_despite_room = self.summary.lacks_only_room && is_best_peer;
-        if !is_confirmed && !self.summary.keeps_in_touch_despite_room {
+        self.summary.counts_as_complete = self.summary.lacks_only_room && is_best_peer;
+        if !is_confirmed && !self.summary.counts_as_complete {
             return;
         }
 

@@ -34,8 +34,8 @@ pub struct ExchangeParams {
     /// Whether the node is the sidecar of a Job, which has the map but counts as no replica.
     pub is_guest: bool,
     pub push: PushSupport,
-    /// [`Summary::watermarks_told`](super::Summary) of the previous exchange on the connection.
-    pub watermarks_told: Option<u64>,
+    /// [`Summary::watermark_level`](super::Summary) of the previous exchange on the connection.
+    pub watermark_level: Option<u64>,
 
     // What only an initiator knows: see `GossipState::prepare_call`.
     /// A responder trusts nobody, whatever this says.
@@ -57,7 +57,7 @@ impl ExchangeParams {
     }
 
     /// Whether the store has to stay empty, since a store that has changed cannot take up the files
-    /// any more. Only the whole map is worth that.
+    /// any more. The restore is skipped only if the responder has the whole map.
     pub(super) fn awaits_restore(&self) -> bool {
         self.map_status == MapStatus::Unread && !self.responder_had_map
     }

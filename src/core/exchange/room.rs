@@ -6,7 +6,7 @@
 
 use super::summary::Summary;
 use super::turn::{Gaps, Omission, Turn};
-use crate::core::store::{Encounter, Entry, Size, Stalemate, Store};
+use crate::core::store::{Entry, Size, Stalemate, StalemateKey, Store};
 use crate::core::wire::{Dialect, Extension, Message};
 
 /// What one side knows of the room on both sides.
@@ -17,7 +17,7 @@ pub(super) struct Room {
     peer_size: Option<Size>,
     has_said_size: bool,
     /// The two stores after the initiator's first turn. Only a responder that compares them has it.
-    encounter: Option<Encounter>,
+    stalemate_key: Option<StalemateKey>,
 }
 
 impl Room {
@@ -99,15 +99,15 @@ impl Room {
         turn: &mut Turn,
         uptime_ms: u64,
     ) -> bool {
-        let encounter = Encounter {
+        let key = StalemateKey {
             own_root: store.root().xor,
             own_size: store.size(),
             peer_root,
             own_room: turn.said_room(),
             peer_room: self.peer_free_bytes,
         };
-        let Some(stalemate) = store.stalemates.find(encounter, uptime_ms) else {
-            self.encounter = Some(encounter);
+        let Some(stalemate) = store.stalemates.find(key, uptime_ms) else {
+            self.stalemate_key = Some(key);
             return false;
         };
 
@@ -129,8 +129,8 @@ impl Room {
         gaps: Gaps,
         uptime_ms: u64,
     ) {
-        let is_unchanged = |encounter: &Encounter| encounter.own_root == store.root().xor;
-        let Some(encounter) = self.encounter.filter(is_unchanged) else { return };
+        let is_unchanged = |key: &StalemateKey| key.own_root == store.root().xor;
+        let Some(key) = self.stalemate_key.filter(is_unchanged) else { return };
 
         let has_moved_records = summary.sent + summary.refused + summary.postponed > 0;
         if summary.is_complete() || !summary.is_either_side_full || has_moved_records {
@@ -138,7 +138,7 @@ impl Room {
         }
 
         store.stalemates.record(Stalemate {
-            encounter,
+            key,
             we_lack: gaps.we_will_lack,
             peer_lacks: gaps.peer_will_lack,
             unfinished_at_ms: (!summary.lacks_only_room).then_some(uptime_ms),

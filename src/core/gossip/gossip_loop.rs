@@ -6,9 +6,11 @@
 //! thread has left work to it. The loop reaches the node only through [`GossipHost`], so the
 //! sidecar and the simulator run the same loop.
 
-use super::lifecycle::{LastComplete, Now, Ready};
+use super::lifecycle::{LastReplicaSync, Now, Ready};
 use super::membership::{SyncPoint, TableChange};
-use super::schedule::{Action, Event, MIN_TIMEOUT_MS, Scheduler, Waiting, want_unserved};
+use super::schedule::{
+    Action, Event, MIN_TIMEOUT_MS, Scheduler, SyncDemand, schedule_push_fallbacks,
+};
 use super::state::GossipState;
 use crate::core::exchange::ExchangeKind;
 use crate::core::push::{Batch, Outbox};
@@ -39,7 +41,7 @@ pub struct GossipLoop {
     batching: Batching,
     /// A copy from the latest run of the loop, so that sending a write need not lock the state. The
     /// copy is current, since the loop runs after every call.
-    last_complete: LastComplete,
+    last_replica_sync: LastReplicaSync,
     /// The batch being sent. It is reused, since allocating costs more than sending.
     batch: Batch,
     /// When to go on with a peer that could not be sent all of its pushes.
@@ -118,14 +120,14 @@ impl GossipLoop {
             scheduler,
             outbox,
             batching: Batching::default(),
-            last_complete: state.rejoin.last_complete(),
+            last_replica_sync: state.rejoin.last_replica_sync(),
             batch: Batch::default(),
             resend_at_ms: None,
             gossip_wakes_at_ms: 0,
         }
     }
 
-    /// Sends the local writes, unless they come so fast that they had better travel together.
+    /// Sends the local writes, unless they come so fast that they are batched.
     pub fn send_writes(&mut self, host: &mut impl GossipHost) -> Effects {
         self.send_unless_held(host);
         self.effects_after_sending(host)
@@ -145,7 +147,7 @@ impl GossipLoop {
     /// finds the maps equal. Returns the revision up to which the link has carried our writes; 0 if
     /// unknown.
     pub fn lend_link(&mut self, host: &mut impl GossipHost, peer: SocketAddr) -> u64 {
-        let may_send = host.has_link(peer) && !self.last_complete.is_isolated(host.now());
+        let may_send = host.has_link(peer) && !self.last_replica_sync.is_isolated(host.now());
         self.batch.revision = 0;
         if may_send && self.send_batches(host, peer).is_err() {
             self.outbox.note_lost_link(peer);
@@ -174,7 +176,7 @@ impl GossipLoop {
         }
 
         // An isolated node's entries may have been deleted elsewhere, so they are compared first.
-        let is_isolated = self.last_complete.is_isolated(host.now());
+        let is_isolated = self.last_replica_sync.is_isolated(host.now());
         for peer in peers {
             if !host.has_link(peer) || is_isolated {
                 self.outbox.note_missing_link(peer);
@@ -229,7 +231,8 @@ impl GossipLoop {
     /// The whole loop has to run only if some pushes have found no link.
     fn effects_after_sending(&mut self, host: &mut impl GossipHost) -> Effects {
         let needs_call = self.outbox.has_unserved()
-            && host.with_state(|state| want_unserved(&mut state.members, &mut self.outbox));
+            && host
+                .with_state(|state| schedule_push_fallbacks(&mut state.members, &mut self.outbox));
         if needs_call {
             return self.run(host);
         }
@@ -280,7 +283,7 @@ impl GossipLoop {
             host.with_store(|store| store.is_draining().then(|| store.hand_over_revision()));
         let awaited = host.awaited();
         host.with_state(|state| {
-            self.follow_waiting(state, drained_revision, awaited, now_ms);
+            self.set_sync_demand(state, drained_revision, awaited, now_ms);
             self.choose_calls(state, &mut effects, now_ms);
         });
         effects
@@ -293,20 +296,20 @@ impl GossipLoop {
         effects: &mut Effects,
         now_ms: u64,
     ) {
-        self.last_complete = state.rejoin.last_complete();
+        self.last_replica_sync = state.rejoin.last_replica_sync();
 
         let members = &mut state.members;
         let outbox = &mut self.outbox;
         for event in events {
             self.scheduler.handle(event, members, outbox, now_ms);
         }
-        effects.have_members_changed = self.scheduler.follow_members(members, outbox, now_ms);
+        effects.have_members_changed = self.scheduler.update_members(members, outbox, now_ms);
 
         let was_degraded = state.lifecycle.degraded_cause().is_some();
         effects.ready = state.poll_readiness(now_ms);
         effects.has_degraded_changed = state.lifecycle.degraded_cause().is_some() != was_degraded;
 
-        // A degraded node does not rest, since only its own calls bring the evidence that it has
+        // A degraded node is never idle, since only its own calls bring the evidence that it has
         // the map. A node without room for the map calls only for the deletion reports that it
         // still needs.
         let lacks_room = state.members.with_excess().next().is_some();
@@ -316,11 +319,11 @@ impl GossipLoop {
             state.lifecycle.degraded_cause().is_some()
         };
         if needs_calls {
-            self.scheduler.end_rest(now_ms);
+            self.scheduler.reset_idle_backoff(now_ms);
         }
     }
 
-    fn follow_waiting(
+    fn set_sync_demand(
         &mut self,
         state: &mut GossipState,
         drained_revision: Option<u64>,
@@ -329,16 +332,16 @@ impl GossipLoop {
     ) {
         let GossipState { members, lifecycle, rejoin, .. } = state;
         let waiting = if lifecycle.is_draining() || rejoin.keeps_peers_waiting(now_ms) {
-            Waiting::LastChance
+            SyncDemand::LastChance
         } else if awaited.is_some() || lifecycle.is_searching() {
-            Waiting::Somebody
+            SyncDemand::Normal
         } else {
-            Waiting::Nobody
+            SyncDemand::None
         };
 
         let drained = SyncPoint { call: 0, revision: drained_revision.unwrap_or(0) };
         let sync_point = drained.join(awaited.unwrap_or_default());
-        self.scheduler.follow_waiting(waiting, sync_point, members, now_ms);
+        self.scheduler.set_sync_demand(waiting, sync_point, members, now_ms);
     }
 
     fn choose_calls(&mut self, state: &mut GossipState, effects: &mut Effects, now_ms: u64) {
@@ -359,8 +362,8 @@ impl GossipLoop {
     }
 
     /// Whether the rounds are further apart than configured.
-    pub fn is_resting(&self) -> bool {
-        self.scheduler.is_resting()
+    pub fn is_idle(&self) -> bool {
+        self.scheduler.is_idle()
     }
 
     /// For the gossip thread, after it has run the loop: records and returns when it wakes up next.

@@ -21,7 +21,7 @@ mod drain;
 pub use drain::{Drain, DrainPhase, Exit};
 pub use gossip_loop::{Batching, Call, Effects, GossipHost, GossipLoop, LinkClosed, LinkStatus};
 pub use lifecycle::{
-    Cause, Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Lifecycle, Loaded, MAX_DEGRADED_MS,
+    DegradedCause, Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Lifecycle, Loaded, MAX_DEGRADED_MS,
     MAX_FORMER_IDS, NodeSettings, Now, Ready, ReadyTimeout, Rejoin,
 };
 pub use membership::{
@@ -29,5 +29,5 @@ pub use membership::{
     Members, NameKind, Process, ReplicaAcks, ReplicaCount, Replication, Resolution, SETTLED_MS,
     SyncPoint, Transition, Transitions, answer_about_peers, dns_lag_ms, group, is_own_address,
 };
-pub use schedule::{Action, Event, MAX_OPENED, Outcome, Scheduler, TokenBucket, Waiting};
+pub use schedule::{Action, Event, MAX_OPENED, Outcome, Scheduler, SyncDemand, TokenBucket};
 pub use state::{CallEffects, GossipState};

@@ -6,7 +6,7 @@
 
 use super::lifecycle::{Lifecycle, NodeSettings, Now, Ready, Rejoin};
 use super::membership::{
-    Discovery, LoneLookUps, MAX_PAUSE_MS, Members, Resolution, complete_params,
+    Discovery, MAX_PAUSE_MS, Members, Resolution, SoleMemberWindow, complete_params,
     record_peer_exchange,
 };
 use crate::core::exchange::{Exchange, ExchangeParams, Summary};
@@ -17,7 +17,7 @@ pub struct GossipState {
     pub members: Members,
     pub lifecycle: Lifecycle,
     pub rejoin: Rejoin,
-    lone_look_ups: LoneLookUps,
+    sole_member_window: SoleMemberWindow,
 }
 
 /// What a call of ours has changed, as far as other threads must hear of it.
@@ -34,7 +34,7 @@ impl GossipState {
             members: Members::new(discovery),
             lifecycle: Lifecycle::new(settings.ready_timeout).with_guest(settings.is_guest),
             rejoin: Rejoin::new(settings),
-            lone_look_ups: LoneLookUps::default(),
+            sole_member_window: SoleMemberWindow::default(),
         }
     }
 
@@ -42,12 +42,12 @@ impl GossipState {
     pub fn record_look_up(&mut self, name: usize, resolution: Resolution, uptime_ms: u64) -> bool {
         let has_changed = self.members.record_look_up(name, resolution, uptime_ms);
         self.members.follow_unlisted_peers(uptime_ms);
-        self.lone_look_ups.record(&self.members, uptime_ms);
+        self.sole_member_window.record(&self.members, uptime_ms);
         has_changed
     }
 
     pub(super) fn may_purge_alone(&self) -> bool {
-        self.lone_look_ups.may_purge_alone(&self.members)
+        self.sole_member_window.may_purge_alone(&self.members)
     }
 
     /// See [`Lifecycle::may_lack_keys`].
@@ -142,7 +142,7 @@ impl GossipState {
     }
 
     fn record_exchange(&mut self, called: Option<SocketAddr>, summary: &Summary, uptime_ms: u64) {
-        let Self { members, rejoin, lone_look_ups, .. } = self;
-        rejoin.record_exchange(members, lone_look_ups, called, summary, uptime_ms);
+        let Self { members, rejoin, sole_member_window, .. } = self;
+        rejoin.record_exchange(members, sole_member_window, called, summary, uptime_ms);
     }
 }

@@ -6,14 +6,14 @@
 
 use super::quota::Size;
 
-/// Enough for the few different states that the stores of a group at rest have.
+/// Enough for the few different states that the stores of an idle group have.
 const MAX_STALEMATES: usize = 8;
 
 const UNFINISHED_COUNTS_FOR_MS: u64 = 600_000;
 
 /// All that the result of an exchange between two stores depends on.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Encounter {
+pub struct StalemateKey {
     pub own_root: u64,
     pub own_size: Size,
     pub peer_root: u64,
@@ -24,7 +24,7 @@ pub struct Encounter {
 
 #[derive(Clone, Copy)]
 pub struct Stalemate {
-    pub encounter: Encounter,
+    pub key: StalemateKey,
     pub we_lack: bool,
     pub peer_lacks: bool,
     /// Set if more than room was lacking, as when the stores differ in more than an exchange can
@@ -38,14 +38,14 @@ pub struct Stalemates {
 }
 
 impl Stalemates {
-    pub fn find(&self, encounter: Encounter, uptime_ms: u64) -> Option<Stalemate> {
-        let known = self.latest_last.iter().find(|known| known.encounter == encounter)?;
+    pub fn find(&self, key: StalemateKey, uptime_ms: u64) -> Option<Stalemate> {
+        let known = self.latest_last.iter().find(|known| known.key == key)?;
         let is_over = |at_ms| uptime_ms >= at_ms + UNFINISHED_COUNTS_FOR_MS;
         Some(*known).filter(|known| !known.unfinished_at_ms.is_some_and(is_over))
     }
 
     pub fn record(&mut self, stalemate: Stalemate) {
-        self.latest_last.retain(|known| known.encounter != stalemate.encounter);
+        self.latest_last.retain(|known| known.key != stalemate.key);
         if self.latest_last.len() == MAX_STALEMATES {
             self.latest_last.remove(0);
         }

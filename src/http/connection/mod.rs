@@ -208,7 +208,7 @@ impl HttpConnection {
 
         let refusal = match self.input.reservation.has_waited() {
             Some(waited)
-                if waited >= time_limit || node.memory.connections.needs_place_after(waited) =>
+                if waited >= time_limit || node.memory.connections.needs_slot_after(waited) =>
             {
                 Response::problem(503, "too many large requests are being read: try again later")
             }
@@ -368,7 +368,7 @@ impl HttpConnection {
             }
         }
 
-        // A client that leaks connections never closes its side, so near the limit its place is
+        // A client that leaks connections never closes its side, so near the limit its slot is
         // freed at once.
         let is_needless = self.has_client_closed() || node.memory.connections.is_near_limit();
         let may_be_sending = self.has_unread_body() || self.input.buffered() > 0;

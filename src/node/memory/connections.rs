@@ -80,7 +80,7 @@ impl Connections {
         self.open_count() < self.fit_limit_to_descriptors()
     }
 
-    /// Whether some open connections have no place.
+    /// Whether some open connections have no slot.
     pub fn is_over_limit(&self) -> bool {
         self.open_count() > self.limit()
     }
@@ -94,18 +94,18 @@ impl Connections {
         Counted::add_to(&self.abandoned)
     }
 
-    /// A place that is yet to be admitted.
-    pub fn place(&self, session: SessionId) -> ConnectionPlace {
-        ConnectionPlace { ticket: self.queue.ticket(session), admitted: None }
+    /// A slot that is yet to be admitted.
+    pub fn slot(&self, session: SessionId) -> ConnectionSlot {
+        ConnectionSlot { ticket: self.queue.ticket(session), admitted: None }
     }
 
     /// Counts a connection as admitted, or queues it if the limit is reached.
-    pub fn admit(&self, place: &mut ConnectionPlace) -> Result<(), InQueue> {
+    pub fn admit(&self, slot: &mut ConnectionSlot) -> Result<(), InQueue> {
         let add_one = |count: usize| (count < self.limit()).then_some(count + 1);
         let acquire = || self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok();
 
-        place.ticket.acquire_in_turn(1, acquire)?;
-        place.admitted = Some(Counted::already_in(&self.admitted));
+        slot.ticket.acquire_in_turn(1, acquire)?;
+        slot.admitted = Some(Counted::already_in(&self.admitted));
         Ok(())
     }
 
@@ -162,8 +162,8 @@ impl Connections {
         Some(if backlog_for > Some(LONG_SILENCE) { SHORT_SILENCE } else { LONG_SILENCE })
     }
 
-    /// Whether a request that has waited this long for memory must leave its place to the queue.
-    pub fn needs_place_after(&self, waited: Duration) -> bool {
+    /// Whether a request that has waited this long for memory must give its slot to the queue.
+    pub fn needs_slot_after(&self, waited: Duration) -> bool {
         waited >= LONG_SILENCE && self.tolerated_silence().is_some()
     }
 
@@ -208,13 +208,13 @@ impl Connections {
     }
 }
 
-/// A connection's place within the limit, or in the queue for one, until it is dropped.
-pub struct ConnectionPlace {
+/// A connection's slot within the limit, or its place in the queue for one, until it is dropped.
+pub struct ConnectionSlot {
     ticket: Ticket,
     admitted: Option<Counted>,
 }
 
-impl Drop for ConnectionPlace {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.admitted = None;
         self.ticket.leave_queue();

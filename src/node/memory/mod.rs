@@ -2,7 +2,7 @@
 //!
 //! [`MemoryBudget`] derives from the settings how much memory each kind of work may use. [`Memory`]
 //! tracks how much of each share is in use. A client's connection acquires three things from
-//! [`Memory`], and may have to queue for each: a [`ConnectionPlace`], a [`RequestReservation`] and
+//! [`Memory`], and may have to queue for each: a [`ConnectionSlot`], a [`RequestReservation`] and
 //! a [`ResponseReservation`].
 
 mod budget;
@@ -17,7 +17,7 @@ pub use budget::{
     CLIENT_BUFFER_BYTES, INCOMING_BUFFER_BYTES, MemoryBudget, OUTGOING_BUFFER_BYTES,
     UNBOUNDED_BUFFER_BYTES,
 };
-pub use connections::{ConnectionPlace, SHORT_SILENCE};
+pub use connections::{ConnectionSlot, SHORT_SILENCE};
 pub use peers::{LargeRecordPermit, LargeRecordPermits};
 pub use queue::InQueue;
 pub use rate::{CHECK_INTERVAL, RateMeter};

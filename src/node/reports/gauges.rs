@@ -67,7 +67,8 @@ fn store_gauges(node: &Node) -> Vec<Gauge> {
 
 fn process_gauges(node: &Node) -> Vec<Gauge> {
     let memory = &node.memory;
-    let agrees = |peer: &Member| peer.process().is_some_and(|process| process.agrees());
+    let agrees =
+        |peer: &Member| peer.process().is_some_and(|process| process.found_no_difference());
     let GossipState { members, lifecycle, .. } = &*node.state();
     let is_ready = lifecycle.not_ready_reason(members, node.uptime_ms()).is_none();
     let count_listed =

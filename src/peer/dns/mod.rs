@@ -110,7 +110,7 @@ fn record_look_up(node: &Node, name_index: usize, resolution: Resolution) {
     // answer its single-label default name with an error. So an error counts as "no such name".
     let expects_group = node.config.expects_group();
     let resolution = match resolution {
-        Resolution::Unknown | Resolution::Unconfirmed if !expects_group => Resolution::NotYet,
+        Resolution::Unknown | Resolution::Unconfirmed if !expects_group => Resolution::NoRecords,
         Resolution::Complete(addresses) if !could_list_this_pod(node, &addresses) => {
             Resolution::Foreign(addresses)
         }

@@ -127,7 +127,7 @@ impl Resolver {
 
         match result {
             Ok(found) if found.addresses.is_empty() => {
-                report(Resolution::NotYet);
+                report(Resolution::NoRecords);
                 Err("no such name, or no address")
             }
             Ok(found) => {

@@ -10,7 +10,7 @@ use crate::support::{
     seen, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
-use gossip_sidecar::internals::core::gossip::{Members, group::LoneLookUps};
+use gossip_sidecar::internals::core::gossip::{Members, group::SoleMemberWindow};
 use gossip_sidecar::internals::core::store::{
     Limits, MAX_VECTOR_ITEMS, NodeRevision, SaveInterval, Store, Version,
 };
@@ -293,7 +293,7 @@ fn a_rejoin_that_is_cut_off_again_begins_anew() {
     members.set_listed(&[to_address(2), to_address(3)], 0);
     rejoin.record_exchange(
         &mut members,
-        &LoneLookUps::default(),
+        &SoleMemberWindow::default(),
         Some(to_address(2)),
         &incomplete,
         0,
@@ -314,7 +314,7 @@ fn a_node_that_was_cut_off_keeps_its_old_keys_from_a_newcomer() {
     let last_call = exchange_as(ours, (&mut store(2), member()), WALL_MS).initiator;
     rejoin.record_exchange(
         &mut members,
-        &LoneLookUps::default(),
+        &SoleMemberWindow::default(),
         Some(to_address(2)),
         &last_call,
         0,
@@ -343,7 +343,13 @@ fn a_caller_that_has_waited_for_the_old_keys_does_not_get_them_for_others() {
         let mut visitor = store(caller);
         let ours = (&mut node, params_at(&mut rejoin, uptime_ms));
         let answer = exchange_as((&mut visitor, member()), ours, WALL_MS).responder;
-        rejoin.record_exchange(&mut members, &LoneLookUps::default(), None, &answer, uptime_ms);
+        rejoin.record_exchange(
+            &mut members,
+            &SoleMemberWindow::default(),
+            None,
+            &answer,
+            uptime_ms,
+        );
 
         assert_eq!(visitor.live(), keys_given, "process {caller} after {uptime_ms} ms");
     }

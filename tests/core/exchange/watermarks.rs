@@ -201,14 +201,14 @@ fn a_heartbeat_that_has_expired_in_2040_does_not_end_the_proof() {
 #[test]
 fn a_responder_tells_its_watermarks_again_only_once_they_have_risen() {
     let [mut initiator, mut responder] = [1, 2].map(store);
-    let mut watermarks_told = None;
+    let mut watermark_level = None;
 
     for (watermark_ms, is_told) in [(7, true), (7, false), (8, true)] {
         responder.proof.watermarks.raise(watermark_ms);
-        let params = ExchangeParams { watermarks_told, ..member() };
+        let params = ExchangeParams { watermark_level, ..member() };
         let outcome =
             exchange_as((&mut initiator, params.clone()), (&mut responder, params), WALL_MS);
-        watermarks_told = outcome.responder.watermarks_told;
+        watermark_level = outcome.responder.watermark_level;
 
         assert_eq!(outcome.transcript().contains("?marks"), is_told);
         assert!(initiator.proof.version_vector.all().all(|item| item.has_watermarks));

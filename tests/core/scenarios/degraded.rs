@@ -7,12 +7,12 @@ use crate::simulator::disks::Disk;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::seeds;
-use gossip_sidecar::internals::core::gossip::Cause;
+use gossip_sidecar::internals::core::gossip::DegradedCause;
 
 /// The index of the ready Service among the DNS names.
 const READY_NAME: usize = 1;
 
-fn degraded_causes(simulator: &Simulator) -> Vec<Option<Cause>> {
+fn degraded_causes(simulator: &Simulator) -> Vec<Option<DegradedCause>> {
     simulator.live().map(|pod| simulator.nodes[pod].degraded_cause()).collect()
 }
 
@@ -34,7 +34,7 @@ fn a_degraded_group_scales_and_rolls_without_waiting() {
         let start = |simulator: &mut Simulator| {
             let pod = simulator.join();
             assert!(time_to_ready_us(simulator, pod, SECOND_US).is_some(), "seed {seed}: {pod}");
-            assert_eq!(simulator.nodes[pod].degraded_cause(), Some(Cause::Inherited));
+            assert_eq!(simulator.nodes[pod].degraded_cause(), Some(DegradedCause::Inherited));
             pod
         };
 
@@ -64,7 +64,7 @@ fn the_degraded_state_ends_an_hour_after_the_first_timeout_however_many_pods_inh
     }
 
     simulator.run_for(ends_us - SECOND_US - simulator.now_us());
-    assert_eq!(degraded_causes(&simulator), [Some(Cause::Inherited)]);
+    assert_eq!(degraded_causes(&simulator), [Some(DegradedCause::Inherited)]);
 
     simulator.run_for(3 * SECOND_US);
     assert_eq!(degraded_causes(&simulator), [None]);
@@ -97,7 +97,7 @@ fn pods_of_a_first_installation_that_reach_each_other_late_have_lost_nothing() {
         simulator.run_for(seed * SECOND_US);
         simulator.restart(2, 0);
         simulator.run_for(MINUTE_US);
-        assert_eq!(degraded_causes(&simulator), [Some(Cause::UnreachedPod); 3]);
+        assert_eq!(degraded_causes(&simulator), [Some(DegradedCause::UnreachedPod); 3]);
 
         simulator.heal();
         simulator.run_for(MINUTE_US);
@@ -117,11 +117,17 @@ fn a_later_pod_that_never_saw_the_missed_pod_does_not_end_the_degraded_state() {
     let second = simulator.join();
     simulator.partition(&[second]);
     simulator.run_for(MINUTE_US);
-    assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod), Some(Cause::UnreachedPod)]);
+    assert_eq!(
+        degraded_causes(&simulator),
+        [Some(DegradedCause::MissedPod), Some(DegradedCause::UnreachedPod)]
+    );
 
     simulator.heal();
     simulator.run_for(MINUTE_US);
-    assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod), Some(Cause::Inherited)]);
+    assert_eq!(
+        degraded_causes(&simulator),
+        [Some(DegradedCause::MissedPod), Some(DegradedCause::Inherited)]
+    );
 }
 
 #[test]
@@ -134,7 +140,7 @@ fn a_pod_that_is_held_back_until_the_serving_one_is_deleted_says_so() {
     simulator.drain(0, DRAIN_US);
     time_to_ready_us(&mut simulator, pod, MINUTE_US).expect("nobody serves any more");
     simulator.run_for(MINUTE_US);
-    assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod)]);
+    assert_eq!(degraded_causes(&simulator), [Some(DegradedCause::MissedPod)]);
 }
 
 #[test]
@@ -150,7 +156,10 @@ fn a_job_that_has_found_no_service_gives_nobody_the_map() {
 #[test]
 fn a_file_that_a_degraded_pod_has_saved_keeps_that_state_until_it_ends() {
     /// Restarts the only pod, which finds itself alone. Returns why it is degraded, if it is.
-    fn degraded_after_restart(simulator: &mut Simulator, disks: &mut [Disk]) -> Option<Cause> {
+    fn degraded_after_restart(
+        simulator: &mut Simulator,
+        disks: &mut [Disk],
+    ) -> Option<DegradedCause> {
         simulator.run_with_disks(disks, 5 * SECOND_US, |_| {});
         simulator.power_off(0, &mut disks[0]);
         simulator.power_on(0, &mut disks[0]);
@@ -168,7 +177,10 @@ fn a_file_that_a_degraded_pod_has_saved_keeps_that_state_until_it_ends() {
         simulator.run_with_disks(&mut disks, MINUTE_US, |_| {});
 
         simulator.repair_dns();
-        assert_eq!(degraded_after_restart(&mut simulator, &mut disks), Some(Cause::Inherited));
+        assert_eq!(
+            degraded_after_restart(&mut simulator, &mut disks),
+            Some(DegradedCause::Inherited)
+        );
 
         simulator.jump_clock(0, minutes_off * 60_000);
         let is_degraded = degraded_after_restart(&mut simulator, &mut disks).is_some();
@@ -221,7 +233,7 @@ fn a_pod_whose_peer_cannot_read_its_files_is_degraded_until_the_volume_answers()
     let bytes_before = simulator.counters.bytes;
     simulator.run_for(10 * SECOND_US);
     assert!(simulator.counters.bytes < bytes_before + 50_000, "the value is sent again and again");
-    assert_eq!(degraded_causes(&simulator), [None, Some(Cause::UnreadFiles)]);
+    assert_eq!(degraded_causes(&simulator), [None, Some(DegradedCause::UnreadFiles)]);
     assert!(!simulator.nodes[stalled].is_ready());
 
     simulator.load(stalled, &mut disks[stalled]);
@@ -334,7 +346,7 @@ fn a_pod_that_is_deleted_behind_an_outdated_answer_is_missed() {
 
         simulator.nodes[pod].cached_answer = None;
         simulator.run_for(MINUTE_US);
-        assert_eq!(degraded_causes(&simulator), [Some(Cause::MissedPod)]);
+        assert_eq!(degraded_causes(&simulator), [Some(DegradedCause::MissedPod)]);
     }
 }
 
@@ -354,5 +366,8 @@ fn a_pod_that_has_restored_the_map_beside_a_silent_pod_is_degraded_and_so_is_its
     simulator.run_for(MINUTE_US);
 
     assert!(simulator.nodes[copy].has_value("key"));
-    assert_eq!(degraded_causes(&simulator), [Some(Cause::UnreachedPod), Some(Cause::Inherited)]);
+    assert_eq!(
+        degraded_causes(&simulator),
+        [Some(DegradedCause::UnreachedPod), Some(DegradedCause::Inherited)]
+    );
 }

@@ -6,7 +6,7 @@ use crate::simulator::addresses::{address_of, to_address, to_addresses};
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::{seeds, sized};
 use fastrand::Rng;
-use gossip_sidecar::internals::core::gossip::{Cause, ReplicaCount};
+use gossip_sidecar::internals::core::gossip::{DegradedCause, ReplicaCount};
 
 pub const MINUTE_US: u64 = 60 * SECOND_US;
 pub const CACHE_US: u64 = 30 * SECOND_US;
@@ -165,9 +165,9 @@ fn pods_that_all_restart_do_not_wait_for_one_another_though_they_are_listed_as_s
 #[test]
 fn nobody_waits_for_longer_than_15_minutes() {
     type Outage = fn(&mut Simulator);
-    let outages: [(Outage, Cause); 2] = [
-        (Simulator::freeze_serving_pods, Cause::MissedPod),
-        (Simulator::break_dns, Cause::SilentDns),
+    let outages: [(Outage, DegradedCause); 2] = [
+        (Simulator::freeze_serving_pods, DegradedCause::MissedPod),
+        (Simulator::break_dns, DegradedCause::SilentDns),
     ];
 
     for (begin_outage, cause) in outages {
@@ -202,7 +202,7 @@ fn without_the_ready_service_a_pod_is_degraded_until_it_has_reached_an_old_one()
         simulator.check_ready();
         for pod in pods {
             let cause = simulator.nodes[pod].degraded_cause().expect("the other is as new");
-            assert_eq!(cause == Cause::SilentDns, is_dns_silent, "{cause:?}");
+            assert_eq!(cause == DegradedCause::SilentDns, is_dns_silent, "{cause:?}");
         }
 
         simulator.end_faults();
@@ -229,7 +229,10 @@ fn after_a_roll_out_that_has_lost_the_map_every_pod_keeps_saying_so() {
     simulator.run_for(5 * MINUTE_US);
     let causes: Vec<_> =
         simulator.live().map(|pod| simulator.nodes[pod].degraded_cause()).collect();
-    assert_eq!(causes, [Cause::SilentDns, Cause::Inherited, Cause::Inherited].map(Some));
+    assert_eq!(
+        causes,
+        [DegradedCause::SilentDns, DegradedCause::Inherited, DegradedCause::Inherited].map(Some)
+    );
 }
 
 #[test]

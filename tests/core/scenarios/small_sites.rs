@@ -9,7 +9,7 @@ use crate::simulator::disks::Disk;
 use crate::simulator::dns::DnsFault;
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::{seeds, sized};
-use gossip_sidecar::internals::core::gossip::Cause;
+use gossip_sidecar::internals::core::gossip::DegradedCause;
 use gossip_sidecar::internals::core::gossip::ReplicaCount::Ready;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -233,7 +233,7 @@ fn a_new_pod_at_the_address_of_a_guest_is_awaited() {
 
 #[test]
 fn the_only_ready_pod_confirms_that_a_key_is_absent_only_if_it_has_the_map() {
-    for (nodes, cause) in [(2, None), (1, Some(Cause::UnreachedPod))] {
+    for (nodes, cause) in [(2, None), (1, Some(DegradedCause::UnreachedPod))] {
         let mut simulator = serving(Settings { nodes, ..settings(1, true) });
         simulator.kill(0);
         simulator.run_for(2 * MINUTE_US);

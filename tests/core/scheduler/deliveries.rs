@@ -8,7 +8,7 @@ use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL_MS, store};
 use gossip_sidecar::internals::core::exchange::{ExchangeKind, PushAgreement, Summary};
-use gossip_sidecar::internals::core::gossip::{Action, Event, Outcome, Waiting};
+use gossip_sidecar::internals::core::gossip::{Action, Event, Outcome, SyncDemand};
 use gossip_sidecar::internals::core::push::Batch;
 use gossip_sidecar::internals::core::store::Store;
 
@@ -158,7 +158,7 @@ fn deliveries_to_untried_addresses_leave_one_slot_to_the_peers_that_answer() {
     assert!(writer.calls_at(120).is_empty());
 
     // Only the peer of the first round has ever answered.
-    writer.pod.waiting = Waiting::Somebody;
+    writer.pod.waiting = SyncDemand::Normal;
     let [peer] = writer.calls_at(121)[..] else { panic!("one slot is left") };
     assert!(writer.pod.members.get(to_address(peer)).unwrap().process().is_some());
 }
@@ -323,7 +323,7 @@ fn other_exchanges_leave_room_for_deliveries() {
     };
     let mut pod = Writer::with_peers(127).pod;
 
-    pod.waiting = Waiting::LastChance;
+    pod.waiting = SyncDemand::LastChance;
     assert_eq!(count_opened(&mut pod), 2);
 
     pod.handle(Event::Repair(u8::MAX));

@@ -9,7 +9,7 @@ use gossip_sidecar::internals::core::gossip::ReplicaCount::All;
 use gossip_sidecar::internals::core::gossip::{
     Discovery, Drain, DrainPhase, Environment, Exit, Lifecycle, Loaded, Members, NameKind,
     ReadyTimeout, ReplicaAcks,
-    Resolution::{self, Complete, Foreign, NotYet, Truncated, Unconfirmed, Unknown},
+    Resolution::{self, Complete, Foreign, NoRecords, Truncated, Unconfirmed, Unknown},
 };
 use gossip_sidecar::internals::core::store::{Limits, Store};
 
@@ -41,8 +41,8 @@ fn confirm(members: &mut Members, node: u32) {
 fn only_an_answer_with_our_address_and_no_other_means_alone() {
     for (answers, is_alone, may_have_peers) in [
         (vec![Complete(to_addresses(&[OWN]))], true, false),
-        (vec![Complete(to_addresses(&[OWN])), NotYet], true, false),
-        (vec![NotYet], false, true),
+        (vec![Complete(to_addresses(&[OWN])), NoRecords], true, false),
+        (vec![NoRecords], false, true),
         (vec![Foreign(vec![to_address(1)])], false, true),
         (vec![Unknown], false, true),
         (vec![Complete(to_addresses(&[OWN])), Unknown], false, true),
@@ -66,7 +66,7 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         let mut poll = |uptime_ms| drain.poll(&mut store, &members, uptime_ms);
         assert_eq!(poll(4_999), DrainPhase::HandingOver, "a successor may be on its way");
 
-        let has_nobody = is_alone || answers == [NotYet];
+        let has_nobody = is_alone || answers == [NoRecords];
         assert_eq!(poll(5_000) == DrainPhase::AwaitingReplacement, has_nobody, "{answers:?}");
         assert_eq!(poll(60_000) == DrainPhase::Over(Exit::Alone), has_nobody, "{answers:?}");
     }
@@ -161,11 +161,11 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_degraded() {
     for (answer, caller, pause_ms) in [
         (Complete(to_addresses(&[OWN])), None, 30_000),
         (Complete(to_addresses(&[OWN])), Some(2), 10_000),
-        (NotYet, None, 10_000),
+        (NoRecords, None, 10_000),
         (Unknown, None, 10_000),
     ] {
         let mut pod = pod_after(answer.clone());
-        pod.scheduler.allow_rest(86_400_000);
+        pod.scheduler.enable_idle_backoff(86_400_000);
         for now_ms in (0..=300_000).step_by(1_000) {
             pod.next(now_ms);
         }
@@ -182,13 +182,13 @@ fn look_ups_slow_down_at_rest_only_if_nothing_is_degraded() {
 fn a_slow_snapshot_does_not_use_up_the_wait_for_a_denied_name() {
     let mut life = Lifecycle::new(DEFAULT_TIMEOUT);
     life.end_loading(Loaded::Snapshot, 40_000);
-    assert_eq!(life.ready_in_ms(&members_after(&[NotYet]), 40_000), Some(10_000));
+    assert_eq!(life.ready_in_ms(&members_after(&[NoRecords]), 40_000), Some(10_000));
 }
 
 #[test]
 fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
     for (answer, wait_ms) in [
-        (NotYet, 28_000),
+        (NoRecords, 28_000),
         (Complete(to_addresses(&[1])), 28_000),
         (Complete(to_addresses(&[OWN, 1])), 10_000),
         (Truncated(to_addresses(&[1])), 10_000),

@@ -2,7 +2,7 @@
 
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, LEARNED_IT, calls_at, calls_until, open_next, peers, sorted};
-use gossip_sidecar::internals::core::gossip::{Outcome, Waiting};
+use gossip_sidecar::internals::core::gossip::{Outcome, SyncDemand};
 
 #[test]
 fn the_advertise_address_is_never_called() {
@@ -27,14 +27,14 @@ fn the_advertise_address_is_never_called() {
 fn an_address_that_turns_out_to_be_the_own_one_is_left_out() {
     let mut pod = Pod::new(HOUR_MS, 1);
     pod.set_peers((1..=8).collect(), 0);
-    pod.waiting = Waiting::Somebody;
+    pod.waiting = SyncDemand::Normal;
 
     // The node calls every address, including its own.
     let calls = calls_at(&mut pod, 0, |call| match call.peer {
         5 => Outcome::OwnAddress,
         _ => KNEW_IT,
     });
-    pod.waiting = Waiting::Nobody;
+    pod.waiting = SyncDemand::None;
     assert!(peers(&calls).contains(&5));
     assert_eq!(pod.peers(), [1, 2, 3, 4, 6, 7, 8]);
 

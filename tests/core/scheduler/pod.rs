@@ -6,7 +6,7 @@ use fastrand::Rng;
 use gossip_sidecar::internals::core::exchange::{Completeness, PushAgreement, Summary};
 use gossip_sidecar::internals::core::gossip::{
     Action, Discovery, Environment, Event, Failure, Members, NameKind, Outcome, Resolution,
-    Scheduler, SyncPoint, Waiting,
+    Scheduler, SyncDemand, SyncPoint,
 };
 use gossip_sidecar::internals::core::push::Outbox;
 
@@ -14,7 +14,7 @@ pub struct Pod {
     pub scheduler: Scheduler,
     pub members: Members,
     pub outbox: Outbox,
-    pub waiting: Waiting,
+    pub waiting: SyncDemand,
     pub awaited_revision: u64,
     pub now_ms: u64,
 }
@@ -26,7 +26,7 @@ impl Pod {
             scheduler: Scheduler::new(interval_ms, 0, Rng::with_seed(seed)),
             members: Members::default(),
             outbox: Outbox::default(),
-            waiting: Waiting::Nobody,
+            waiting: SyncDemand::None,
             awaited_revision: 0,
             now_ms: 0,
         }
@@ -60,7 +60,7 @@ impl Pod {
     }
 
     pub fn update_members(&mut self) {
-        self.scheduler.follow_members(&mut self.members, &mut self.outbox, self.now_ms);
+        self.scheduler.update_members(&mut self.members, &mut self.outbox, self.now_ms);
     }
 
     /// The addresses that the pod contacts now.
@@ -80,7 +80,7 @@ impl Pod {
 
         let Self { scheduler, members, outbox, .. } = self;
         let sync_point = SyncPoint { call: 0, revision: self.awaited_revision };
-        scheduler.follow_waiting(self.waiting, sync_point, members, now_ms);
+        scheduler.set_sync_demand(self.waiting, sync_point, members, now_ms);
         scheduler.step(members, outbox, now_ms)
     }
 

@@ -4,9 +4,9 @@ use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_until};
 use crate::simulator::addresses::{to_address, to_number};
 use gossip_sidecar::internals::core::gossip::{
-    Outcome,
+    Outcome, SyncDemand,
     Transition::{self, Back, Failing, Joined, Left},
-    Transitions, Waiting,
+    Transitions,
 };
 
 /// A pod, and what its log has said.
@@ -84,10 +84,10 @@ fn pods_that_refuse_connections_in_their_first_moments_are_retried_soon() {
     // The very first answer would have the pod call them all again anyway.
     pod.exchange_ended(1, KNEW_IT, 0);
 
-    pod.waiting = Waiting::Somebody;
+    pod.waiting = SyncDemand::Normal;
     assert_eq!(calls_until(&mut pod, 0, 100, |_| Outcome::Failed).len(), 39);
 
-    pod.waiting = Waiting::Nobody;
+    pod.waiting = SyncDemand::None;
     calls_until(&mut pod, 100, 4_000, |_| KNEW_IT);
 
     let all_joined = Vec::from_iter((1..40).map(|peer| (Joined, to_address(peer))));

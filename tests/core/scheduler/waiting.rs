@@ -4,7 +4,7 @@
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, idle_pod, open_next, peers, sorted};
 use gossip_sidecar::internals::core::exchange::{PushAgreement, Summary};
-use gossip_sidecar::internals::core::gossip::{Outcome, Waiting};
+use gossip_sidecar::internals::core::gossip::{Outcome, SyncDemand};
 
 fn everyone(count: u32) -> Vec<u32> {
     (1..=count).collect()
@@ -22,7 +22,7 @@ fn familiar_pod(count: u32) -> Pod {
 #[test]
 fn everyone_is_called_every_200_ms() {
     let mut pod = familiar_pod(10);
-    pod.waiting = Waiting::Somebody;
+    pod.waiting = SyncDemand::Normal;
 
     for now_ms in [50, 250, 450] {
         assert_eq!(sorted(peers(&calls_at(&mut pod, now_ms, |_| KNEW_IT))), everyone(10));
@@ -30,14 +30,14 @@ fn everyone_is_called_every_200_ms() {
         assert!(calls_until(&mut pod, now_ms, now_ms + 199, |_| KNEW_IT).is_empty());
     }
 
-    pod.waiting = Waiting::Nobody;
+    pod.waiting = SyncDemand::None;
     assert!(calls_until(&mut pod, 451, HOUR_MS / 2, |_| KNEW_IT).is_empty());
 }
 
 #[test]
 fn while_replicas_are_awaited_failing_peers_are_left_alone() {
     let mut pod = familiar_pod(10);
-    pod.waiting = Waiting::Somebody;
+    pod.waiting = SyncDemand::Normal;
 
     let outcome_at = |peer| if peer == 4 { Outcome::Failed } else { KNEW_IT };
     assert_eq!(calls_at(&mut pod, 50, |call| outcome_at(call.peer)).len(), 10);
@@ -50,7 +50,7 @@ fn while_replicas_are_awaited_failing_peers_are_left_alone() {
 #[test]
 fn a_draining_node_calls_everyone_every_200_ms_also_those_that_fail() {
     let mut pod = familiar_pod(10);
-    pod.waiting = Waiting::LastChance;
+    pod.waiting = SyncDemand::LastChance;
 
     for now_ms in [50, 250, 450] {
         let calls = calls_at(&mut pod, now_ms, |_| Outcome::Failed);
@@ -66,7 +66,7 @@ fn a_draining_node_calls_those_that_fail_after_the_others() {
         pod.exchange_ended(peer, outcome_at(peer), 50);
     }
 
-    pod.waiting = Waiting::LastChance;
+    pod.waiting = SyncDemand::LastChance;
     for now_ms in [250, 450] {
         let calls = peers(&calls_at(&mut pod, now_ms, |call| outcome_at(call.peer)));
         assert_eq!(sorted(calls.clone()), everyone(10));
@@ -77,7 +77,7 @@ fn a_draining_node_calls_those_that_fail_after_the_others() {
 #[test]
 fn those_that_have_responded_are_called_before_new_ones() {
     let mut pod = familiar_pod(3);
-    pod.waiting = Waiting::Somebody;
+    pod.waiting = SyncDemand::Normal;
     calls_at(&mut pod, 50, |_| KNEW_IT);
 
     pod.set_peers(everyone(6), 60);
@@ -95,7 +95,7 @@ fn without(mut peers: Vec<u32>, left_out: u32) -> Vec<u32> {
 #[test]
 fn a_later_write_has_everyone_called_at_once_unless_their_calls_have_covered_it() {
     let mut pod = familiar_pod(2);
-    pod.waiting = Waiting::Somebody;
+    pod.waiting = SyncDemand::Normal;
     pod.awaited_revision = 1;
     let [slow, quick] = [(); 2].map(|()| open_next(&mut pod, 50));
 
@@ -113,7 +113,7 @@ fn a_later_write_has_everyone_called_at_once_unless_their_calls_have_covered_it(
 #[test]
 fn everyone_is_called_before_anybody_is_called_again() {
     let mut pod = familiar_pod(6);
-    pod.waiting = Waiting::LastChance;
+    pod.waiting = SyncDemand::LastChance;
 
     // Each call takes 300 ms, which is longer than the time between two rounds.
     let mut calls = Vec::new();
@@ -130,9 +130,9 @@ fn everyone_is_called_before_anybody_is_called_again() {
 #[test]
 fn a_drain_begins_at_once_while_replicas_are_awaited() {
     let mut pod = familiar_pod(10);
-    pod.waiting = Waiting::Somebody;
+    pod.waiting = SyncDemand::Normal;
     calls_at(&mut pod, 50, |_| KNEW_IT);
 
-    pod.waiting = Waiting::LastChance;
+    pod.waiting = SyncDemand::LastChance;
     assert_eq!(sorted(peers(&calls_at(&mut pod, 60, |_| KNEW_IT))), everyone(10));
 }

@@ -1,4 +1,4 @@
-//! Chaos: random [faults](super::faults) at a fixed pace, which pile up without regard for each
+//! Chaos: random [faults](super::faults) at a fixed timeouts, which pile up without regard for each
 //! other.
 
 use super::faults::MAX_DOWN_US;

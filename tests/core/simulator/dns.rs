@@ -179,7 +179,7 @@ impl Simulator {
         self.counters.omitting_answers +=
             u64::from(!is_ready_name && !answer.contains(&address_of(node)));
         if answer.is_empty() {
-            Some(Resolution::NotYet)
+            Some(Resolution::NoRecords)
         } else if is_truncated {
             Some(Resolution::Truncated(answer))
         } else {

@@ -67,7 +67,7 @@ impl Simulator {
         }
 
         self.nodes[node].inbox.push(Notice::MapChanged);
-        if self.with_loop(node, |gossip, _| gossip.is_resting()) {
+        if self.with_loop(node, |gossip, _| gossip.is_idle()) {
             self.run_gossip(node);
         }
     }

@@ -37,7 +37,7 @@ impl Simulator {
             answers.insert(node_at(peer), (id, summary.began_at_uptime_ms));
         }
 
-        let lacks_only_room = summary.keeps_in_touch_despite_room;
+        let lacks_only_room = summary.counts_as_complete;
         if is_guest || !(summary.is_confirmed_by_peer || lacks_only_room) {
             self.counters.calls_to_guests += u64::from(is_guest);
             return;

@@ -53,7 +53,7 @@ impl Simulator {
 
         // Only the responder's turn can end an exchange.
         let session = self.session_mut(id);
-        session.connection.watermarks_told[side as usize] = exchange.summary().watermarks_told;
+        session.connection.watermark_level[side as usize] = exchange.summary().watermark_level;
         let caller = address_of(session.party(Side::Initiator).node);
         let own_address = session.address;
         self.send(id, side, bytes);
@@ -218,7 +218,7 @@ impl Simulator {
 
         let mut connection = self.sessions[&id].connection;
         connection.version = summary.next_protocol_version.min(self.latest_version(node));
-        connection.watermarks_told[Side::Initiator as usize] = summary.watermarks_told;
+        connection.watermark_level[Side::Initiator as usize] = summary.watermark_level;
         if summary.push == PushAgreement::Agreed {
             connection.push = PushSupport::Agreed;
         }

@@ -25,26 +25,26 @@ const SAME_ORIGIN_MS: u64 = 1_000;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Degraded {
-    grounds: Grounds,
+    diagnosis: Diagnosis,
     /// The uptime at which the degraded state expires.
     ends_ms: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Grounds {
+enum Diagnosis {
     /// DNS has until this uptime to say whether there are other pods.
     Undecided {
         until_ms: u64,
     },
     /// Nothing suggests that keys are missing. The state is then not reported as a problem, and
-    /// peers do not inherit it. It only keeps the node from claiming to have the map.
+    /// peers do not inherit the state. It only keeps the node from claiming to have the map.
     None,
-    Found(Cause),
+    Found(DegradedCause),
 }
 
 /// Why a node may lack keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Cause {
+pub enum DegradedCause {
     /// A listed pod has not answered yet.
     UnreachedPod,
     /// A listed pod cannot read its volume.
@@ -71,8 +71,8 @@ impl Degraded {
     /// The state of a node that becomes ready now, and has fetched the map from nobody. DNS has
     /// until `answer_due_ms` for its first answer.
     pub fn begin(answer_due_ms: u64, now_ms: u64) -> Self {
-        let grounds = Grounds::Undecided { until_ms: answer_due_ms };
-        Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS }
+        let diagnosis = Diagnosis::Undecided { until_ms: answer_due_ms };
+        Self { diagnosis, ends_ms: now_ms + MAX_DEGRADED_MS }
     }
 
     /// The state of a node that is not ready yet, if it cannot reach a serving pod, or if a pod has
@@ -81,15 +81,15 @@ impl Degraded {
     pub fn while_waiting(members: &Members, now_ms: u64) -> Option<Self> {
         let is_map_out_of_reach = members.has_missed_pod() || misses_serving_pod(members);
 
-        let grounds = Grounds::Found(Cause::UnreachedPod);
-        is_map_out_of_reach.then_some(Self { grounds, ends_ms: now_ms + MAX_DEGRADED_MS })
+        let diagnosis = Diagnosis::Found(DegradedCause::UnreachedPod);
+        is_map_out_of_reach.then_some(Self { diagnosis, ends_ms: now_ms + MAX_DEGRADED_MS })
     }
 
     /// The state inherited from a peer or a file that, at `then_ms`, had `left_ms` left to be
     /// degraded.
     pub fn inherit(left_ms: u64, then_ms: u64) -> Self {
-        let grounds = Grounds::Found(Cause::Inherited);
-        Self { grounds, ends_ms: then_ms + left_ms.min(MAX_DEGRADED_MS) }
+        let diagnosis = Diagnosis::Found(DegradedCause::Inherited);
+        Self { diagnosis, ends_ms: then_ms + left_ms.min(MAX_DEGRADED_MS) }
     }
 
     /// The state inherited from the peer that was degraded first, among the peers that are still
@@ -113,10 +113,10 @@ impl Degraded {
 // How the degraded state goes on, and ends.
 impl Degraded {
     /// Why keys may be missing, if there is a reason to think so.
-    pub fn cause(self) -> Option<Cause> {
-        match self.grounds {
-            Grounds::Found(cause) => Some(cause),
-            Grounds::Undecided { .. } | Grounds::None => None,
+    pub fn cause(self) -> Option<DegradedCause> {
+        match self.diagnosis {
+            Diagnosis::Found(cause) => Some(cause),
+            Diagnosis::Undecided { .. } | Diagnosis::None => None,
         }
     }
 
@@ -132,14 +132,14 @@ impl Degraded {
         has_restored_map: bool,
         now_ms: u64,
     ) -> Option<End> {
-        if let Grounds::Undecided { until_ms } = self.grounds {
+        if let Diagnosis::Undecided { until_ms } = self.diagnosis {
             if !members.discovery.is_answered() && now_ms < until_ms {
                 return None;
             }
-            self.grounds = find_cause(members).map_or(Grounds::None, Grounds::Found);
+            self.diagnosis = find_cause(members).map_or(Diagnosis::None, Diagnosis::Found);
         }
         if self.awaits_listed_pods() && members.has_missed_pod() {
-            self.grounds = Grounds::Found(Cause::MissedPod);
+            self.diagnosis = Diagnosis::Found(DegradedCause::MissedPod);
         }
 
         let is_nothing_elsewhere = self.awaits_listed_pods() && !has_unread_files(members);
@@ -157,12 +157,15 @@ impl Degraded {
 
     /// Stops saying that keys may be missing, without claiming the map.
     pub fn drop_cause(&mut self) {
-        self.grounds = Grounds::None;
+        self.diagnosis = Diagnosis::None;
     }
 
     /// Whether all pods that may have the keys are still listed, so that they can yet turn up.
     fn awaits_listed_pods(self) -> bool {
-        matches!(self.cause(), None | Some(Cause::UnreachedPod | Cause::UnreadFiles))
+        matches!(
+            self.cause(),
+            None | Some(DegradedCause::UnreachedPod | DegradedCause::UnreadFiles)
+        )
     }
 
     fn is_ended_by(self, peer: &Process) -> bool {
@@ -179,20 +182,20 @@ impl Degraded {
 }
 
 /// Why a node that has fetched the map from nobody may lack keys, if it may.
-fn find_cause(members: &Members) -> Option<Cause> {
+fn find_cause(members: &Members) -> Option<DegradedCause> {
     let is_any_unreached = members.listed().any(|member| !member.is_compared());
     let is_any_serving = group::unreached_serving(members).next().is_some();
 
     // After an outdated answer, the node would not notice that an unreached pod is deleted.
     let may_go_unnoticed = is_any_unreached && !group::is_list_credible(members);
     if members.has_missed_pod() || is_any_serving || may_go_unnoticed {
-        Some(Cause::MissedPod)
+        Some(DegradedCause::MissedPod)
     } else if is_any_unreached {
-        Some(Cause::UnreachedPod)
+        Some(DegradedCause::UnreachedPod)
     } else if has_unread_files(members) {
-        Some(Cause::UnreadFiles)
+        Some(DegradedCause::UnreadFiles)
     } else if members.discovery.is_silent() && !group::are_all_compared(members) {
-        Some(Cause::SilentDns)
+        Some(DegradedCause::SilentDns)
     } else {
         None
     }

@@ -52,7 +52,7 @@ impl std::error::Error for Frozen {}
 /// When our latest complete call to a replica began. Its start counts and not its end,
 /// because a frozen process may read the last message much later.
 #[derive(Clone, Copy)]
-pub(crate) struct LastComplete {
+pub(crate) struct LastReplicaSync {
     /// By our uptime, which never jumps. `None` if there was no such exchange yet.
     uptime_ms: Option<u64>,
     /// By the wall clock, which also runs while the machine is suspended.
@@ -62,7 +62,7 @@ pub(crate) struct LastComplete {
     pub(super) shortest_ttl_ms: u64,
 }
 
-impl LastComplete {
+impl LastReplicaSync {
     pub fn never(shortest_ttl_ms: u64) -> Self {
         Self { uptime_ms: None, wall_ms: 0, shortest_ttl_ms }
     }
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn half_of_the_tombstone_ttl_without_a_peer_isolates_a_node() {
-        let mut last = LastComplete::never(TTL_MS);
+        let mut last = LastReplicaSync::never(TTL_MS);
         assert!(last.is_isolated(at(5, 0)), "it never had a peer");
 
         last.record(1_000, 0);
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn an_exchange_that_began_before_an_isolation_does_not_end_it() {
-        let mut last = LastComplete::never(TTL_MS);
+        let mut last = LastReplicaSync::never(TTL_MS);
         last.record(1_000, 0);
         last.record(1_010, 0);
         last.record(1_005, 0);
@@ -165,7 +165,7 @@ mod tests {
 
     #[test]
     fn a_machine_that_was_suspended_is_isolated() {
-        let mut last = LastComplete::never(TTL_MS);
+        let mut last = LastReplicaSync::never(TTL_MS);
         last.record(1_000, 70_000);
 
         assert!(!last.is_isolated(at(1_001, 70_050)));

@@ -8,9 +8,9 @@ mod readiness;
 mod isolation;
 mod rejoin;
 
-pub use degraded::{Cause, MAX_DEGRADED_MS};
+pub use degraded::{DegradedCause, MAX_DEGRADED_MS};
 pub use isolation::{Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Now};
 pub use readiness::{Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use rejoin::{MAX_FORMER_IDS, NodeSettings, Rejoin};
 
-pub(super) use isolation::LastComplete;
+pub(super) use isolation::LastReplicaSync;

@@ -44,7 +44,7 @@
 //! A node that has restored the map waits beyond the DNS lag only if DNS lists it as starting,
 //! which shows that the control plane still updates the lists.
 
-use super::degraded::{Cause, Degraded, End};
+use super::degraded::{Degraded, DegradedCause, End};
 use crate::core::gossip::membership::{LargerPod, Member, Members, group};
 use crate::core::wire::MapStatus;
 use std::ops::Range;
@@ -323,7 +323,8 @@ impl Lifecycle {
 
         // The node has fetched the map from nobody. It is degraded until it has evidence that there
         // is no map to fetch.
-        let inherited = self.degraded.filter(|degraded| degraded.cause() == Some(Cause::Inherited));
+        let inherited =
+            self.degraded.filter(|degraded| degraded.cause() == Some(DegradedCause::Inherited));
         if inherited.is_none_or(|degraded| degraded.left_ms(uptime_ms) == 0) {
             self.degraded = Some(Degraded::begin(self.loaded_at_ms + FIRST_ANSWER_MS, uptime_ms));
         }
@@ -576,7 +577,7 @@ impl Lifecycle {
     }
 
     /// Why the node may lack keys although it is ready, if it may.
-    pub fn degraded_cause(&self) -> Option<Cause> {
+    pub fn degraded_cause(&self) -> Option<DegradedCause> {
         self.degraded.filter(|_| self.is_ready())?.cause()
     }
 
@@ -783,7 +784,7 @@ mod tests {
         for environment in [Environment::Unconfigured, Environment::Standalone, Environment::Pod] {
             let mut life = starting();
             let mut others = Members::new(Discovery::new(&[NameKind::Dns], 1_000, environment));
-            others.record_look_up(0, Resolution::NotYet, 0);
+            others.record_look_up(0, Resolution::NoRecords, 0);
             assert_eq!(life.poll_readiness(&others, 9_999), None);
 
             assert_eq!(life.poll_readiness(&others, 60_000), Some(Ready::TimedOut));
@@ -806,7 +807,7 @@ mod tests {
     fn not_even_a_timeout_that_the_user_has_set_gives_the_map() {
         let mut life = Lifecycle::new(ReadyTimeout::Fixed(0));
         assert_eq!(life.poll_readiness(&members(&[2]), 0), Some(Ready::TimedOut));
-        assert_eq!(life.degraded_cause(), Some(Cause::UnreachedPod));
+        assert_eq!(life.degraded_cause(), Some(DegradedCause::UnreachedPod));
     }
 
     #[test]

@@ -11,10 +11,10 @@
 //! wrote the file. The file's age is never used: clocks are often wrong after a power cut, and a
 //! fresh file may come from a node that was cut off for days.
 
-use super::isolation::{LastComplete, Now};
+use super::isolation::{LastReplicaSync, Now};
 use super::readiness::{Lifecycle, ReadyTimeout};
 use crate::core::exchange::{Completeness, ExchangeParams, ResponderTrust, Summary};
-use crate::core::gossip::membership::{LoneLookUps, Member, Members, group};
+use crate::core::gossip::membership::{Member, Members, SoleMemberWindow, group};
 use crate::core::store::{NodeRevision, SaveInterval, Store, Version};
 use crate::core::wire::WIRE_VERSIONS;
 use std::net::SocketAddr;
@@ -39,7 +39,7 @@ const MAX_BYSTANDERS: usize = 64;
 #[derive(Clone)]
 pub struct Rejoin {
     settings: NodeSettings,
-    last_complete: LastComplete,
+    last_replica_sync: LastReplicaSync,
     /// The node id and the last revision of each process whose store this one continues, newest
     /// first. After two crashes in a row, peers may know only an earlier process.
     former_ids: Vec<NodeRevision>,
@@ -107,13 +107,13 @@ enum PeerKind {
 
 /// Whether a rejoining node can hope for deletion reports.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Outlook {
+enum ReportAvailability {
     /// DNS does not say whom to ask, so the limit on withholding does not start to run.
     PodsUnknown,
     /// A single replica that has started from its files never gets a report. Its Jobs share one
     /// wait, or each of them would have to wait.
     Alone,
-    ReportsExpected,
+    Expected,
 }
 
 /// Each bystander has a wait of its own. Otherwise a Job beside a pod that is cut off would use up
@@ -145,7 +145,7 @@ impl Rejoin {
     /// For a node that has no past.
     pub fn new(settings: NodeSettings) -> Self {
         Self {
-            last_complete: LastComplete::never(settings.tombstone_ttl_ms),
+            last_replica_sync: LastReplicaSync::never(settings.tombstone_ttl_ms),
             settings,
             former_ids: Vec::new(),
             confirmed_up_to: None,
@@ -181,13 +181,13 @@ impl Rejoin {
         self.confirmed_up_to = confirmed_up_to;
     }
 
-    pub(crate) fn last_complete(&self) -> LastComplete {
-        self.last_complete
+    pub(crate) fn last_replica_sync(&self) -> LastReplicaSync {
+        self.last_replica_sync
     }
 
     /// Whether the node has completed no call to a replica within half of the tombstone TTL.
     pub fn is_isolated(&self, now: Now) -> bool {
-        self.last_complete.is_isolated(now)
+        self.last_replica_sync.is_isolated(now)
     }
 }
 
@@ -199,12 +199,13 @@ impl Rejoin {
         ExchangeParams {
             cluster: self.settings.cluster.clone(),
             pod_name: self.settings.pod_name.clone(),
-            ..self.nameless_params(lifecycle, now)
+            ..self.push_params(lifecycle, now)
         }
     }
 
-    /// The same without the names of the cluster and the pod, which pushes have no need for.
-    pub fn nameless_params(&mut self, lifecycle: &Lifecycle, now: Now) -> ExchangeParams {
+    /// Like [`Self::params`], but without the names of the cluster and the pod. Pushes do not need
+    /// them, and copying them would allocate.
+    pub fn push_params(&mut self, lifecycle: &Lifecycle, now: Now) -> ExchangeParams {
         let mut params = ExchangeParams {
             protocol_version: *WIRE_VERSIONS.end(),
             uptime_ms: now.uptime_ms,
@@ -224,7 +225,7 @@ impl Rejoin {
 
         let uptime_ms = params.uptime_ms;
         let silence_ms = uptime_ms.saturating_sub(attempt.last_exchange_ms);
-        if silence_ms > self.last_complete.shortest_ttl_ms / 2 {
+        if silence_ms > self.last_replica_sync.shortest_ttl_ms / 2 {
             // The node was cut off again before its rejoin was over.
             attempt.start_over(self.confirmed_up_to);
         }
@@ -258,7 +259,7 @@ impl Rejoin {
     pub fn record_exchange(
         &mut self,
         members: &mut Members,
-        lone_look_ups: &LoneLookUps,
+        sole_member_window: &SoleMemberWindow,
         called: Option<SocketAddr>,
         summary: &Summary,
         uptime_ms: u64,
@@ -267,12 +268,12 @@ impl Rejoin {
         let has_called_listed = called.is_some_and(|address| members.is_listed(address));
         let peer_kind = PeerKind::of(members, called, summary);
 
-        let keeps_in_touch = (summary.is_complete() && summary.is_confirmed_by_peer)
-            || summary.keeps_in_touch_despite_room;
+        let keeps_in_touch =
+            (summary.is_complete() && summary.is_confirmed_by_peer) || summary.counts_as_complete;
         let is_in_touch = keeps_in_touch && peer_kind != PeerKind::Bystander;
         if is_in_touch {
-            self.last_complete.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
-            self.last_complete.shortest_ttl_ms =
+            self.last_replica_sync.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
+            self.last_replica_sync.shortest_ttl_ms =
                 members.tombstone_ttls.shortest_ms(self.settings.tombstone_ttl_ms);
         }
         if summary.is_confirmed_by_peer {
@@ -281,8 +282,9 @@ impl Rejoin {
 
         let is_present = match &mut self.state {
             State::Rejoining(attempt) => {
-                let outlook = Outlook::of(members, lone_look_ups, peer_kind);
-                attempt.record_exchange(members, outlook, peer_kind, summary) == RejoinStatus::Over
+                let availability = ReportAvailability::of(members, sole_member_window, peer_kind);
+                attempt.record_exchange(members, availability, peer_kind, summary)
+                    == RejoinStatus::Over
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded. A call to a
@@ -370,14 +372,14 @@ impl PeerKind {
     }
 }
 
-impl Outlook {
-    fn of(members: &Members, lone_look_ups: &LoneLookUps, peer_kind: PeerKind) -> Self {
+impl ReportAvailability {
+    fn of(members: &Members, sole_member_window: &SoleMemberWindow, peer_kind: PeerKind) -> Self {
         if peer_kind != PeerKind::Listed && group::why_incomplete(members).is_some() {
             Self::PodsUnknown
-        } else if lone_look_ups.may_purge_alone(members) {
+        } else if sole_member_window.may_purge_alone(members) {
             Self::Alone
         } else {
-            Self::ReportsExpected
+            Self::Expected
         }
     }
 }
@@ -430,14 +432,14 @@ impl RejoinAttempt {
     fn record_exchange(
         &mut self,
         members: &Members,
-        outlook: Outlook,
+        availability: ReportAvailability,
         peer_kind: PeerKind,
         summary: &Summary,
     ) -> RejoinStatus {
         let Some(peer) = summary.peer else { return RejoinStatus::Ongoing };
 
-        if peer_kind != PeerKind::Bystander || outlook != Outlook::ReportsExpected {
-            self.start_time_limits(outlook, summary);
+        if peer_kind != PeerKind::Bystander || availability != ReportAvailability::Expected {
+            self.start_time_limits(availability, summary);
         } else if !summary.is_conclusive() {
             self.note_waiting_bystander(peer, summary.began_at_uptime_ms);
         }
@@ -458,14 +460,17 @@ impl RejoinAttempt {
     }
 
     /// Starts the limits on the rejoin and on withholding, unless they are running already.
-    fn start_time_limits(&mut self, outlook: Outlook, summary: &Summary) {
+    fn start_time_limits(&mut self, availability: ReportAvailability, summary: &Summary) {
         let began_ms = summary.began_at_uptime_ms;
         self.first_exchange_ms.get_or_insert(began_ms);
         self.last_exchange_ms = began_ms;
 
         // No pod waits for a guest's old values, so a guest withholds them until it has all
         // deletion reports.
-        if !summary.is_conclusive() && outlook != Outlook::PodsUnknown && !summary.is_guest {
+        if !summary.is_conclusive()
+            && availability != ReportAvailability::PodsUnknown
+            && !summary.is_guest
+        {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
     }

@@ -8,15 +8,15 @@
 //! Only a complete answer removes an address that works. A truncated or empty answer only adds to
 //! the addresses of earlier answers.
 //!
-//! Look-ups are rare while nothing changes. Any hint that the list of pods is out of date *hurries*
-//! them: the next look-up is brought forward, and for a while the pauses stay short.
+//! Look-ups are rare while nothing changes. Any hint that the list of pods is out of date begins a
+//! *refresh*: the next look-up is brought forward, and for a while the pauses stay short.
 
 use std::net::SocketAddr;
 
 /// The usual time between look-ups, unless rounds are further apart.
 pub const LOOK_UP_EVERY_MS: u64 = 10_000;
 
-/// How long an answer counts as current. Also the pause between hurried look-ups, unless
+/// How long an answer counts as current. Also the pause between look-ups in a refresh, unless
 /// `SYNC_INTERVAL` is shorter.
 const FRESH_FOR_MS: u64 = 1_000;
 
@@ -53,7 +53,7 @@ pub struct Discovery {
     /// When the answers last stopped listing this node; 0 if they never have listed it.
     unlisted_since_ms: u64,
     /// Until then the pauses between look-ups stay short.
-    hurry_until_ms: u64,
+    refresh_until_ms: u64,
     /// Whether the resolver threads have yet to learn that a look-up was brought forward.
     is_rescheduled: bool,
 }
@@ -87,9 +87,9 @@ pub enum Resolution {
     /// As many addresses as fit into the answer.
     Truncated(Vec<SocketAddr>),
     /// NXDOMAIN or no data: what a headless Service answers until it has a pod.
-    NotYet,
+    NoRecords,
     /// One nameserver denies the name, while another that may know it fails. A starting pod waits
-    /// as long as for `NotYet`; in all else this counts as `Unknown`.
+    /// as long as for `NoRecords`; in all else this counts as `Unknown`.
     Unconfirmed,
     /// An error or a timeout, which says nothing about the name.
     Unknown,
@@ -112,7 +112,7 @@ impl Discovery {
             declared_cache_ms: None,
             own: Vec::new(),
             unlisted_since_ms: 0,
-            hurry_until_ms: 0,
+            refresh_until_ms: 0,
             is_rescheduled: false,
         }
     }
@@ -168,7 +168,7 @@ impl Discovery {
 
         if have_addresses_changed && coverage == Coverage::Truncated {
             // A server that shuffles its records reveals more of them with each answer.
-            self.hurry_until_ms = now_ms + LOOK_UP_EVERY_MS;
+            self.refresh_until_ms = now_ms + LOOK_UP_EVERY_MS;
         }
         have_addresses_changed || previous_coverage != Some(coverage)
     }
@@ -176,16 +176,16 @@ impl Discovery {
     /// The time until the next look-up of a name that has just been looked up.
     fn pause_ms(&self, name: &ServiceName, now_ms: u64) -> u64 {
         let awaits_own_record = self.omits_us() && now_ms < self.unlisted_since_ms + self.lag_ms();
-        // After a hurry, a DNS cache may still hide the change that caused the hurry.
-        let is_hurry_long_over = now_ms >= self.hurry_until_ms + self.lag_ms();
+        // After a refresh, a DNS cache may still hide the change that caused the refresh.
+        let is_refresh_long_over = now_ms >= self.refresh_until_ms + self.lag_ms();
         let is_complete = |name: &ServiceName| name.coverage == Some(Coverage::Complete);
         let is_settled = self.lists_us()
             && is_complete(name)
             && self.names.iter().all(is_complete)
-            && is_hurry_long_over;
+            && is_refresh_long_over;
 
-        let usual_ms = if awaits_own_record || now_ms < self.hurry_until_ms {
-            self.hurried_pause_ms()
+        let usual_ms = if awaits_own_record || now_ms < self.refresh_until_ms {
+            self.refresh_pause_ms()
         } else if is_settled {
             self.round_ms.max(LOOK_UP_EVERY_MS)
         } else {
@@ -199,7 +199,7 @@ impl Discovery {
         usual_ms.min(starting_pause_ms)
     }
 
-    fn hurried_pause_ms(&self) -> u64 {
+    fn refresh_pause_ms(&self) -> u64 {
         self.interval_ms.min(FRESH_FOR_MS)
     }
 
@@ -208,16 +208,16 @@ impl Discovery {
     }
 
     /// Looks up the pods as soon as the rate limit allows, and keeps doing so for a while.
-    pub(crate) fn hurry(&mut self, now_ms: u64) {
-        self.hurry_until_ms = now_ms + LOOK_UP_EVERY_MS;
-        self.hurry_once(now_ms);
+    pub(crate) fn refresh_soon(&mut self, now_ms: u64) {
+        self.refresh_until_ms = now_ms + LOOK_UP_EVERY_MS;
+        self.refresh_once(now_ms);
     }
 
     /// Looks up the pods once, as soon as the rate limit allows.
-    pub(crate) fn hurry_once(&mut self, now_ms: u64) {
-        self.hurry_until_ms = self.hurry_until_ms.max(now_ms);
+    pub(crate) fn refresh_once(&mut self, now_ms: u64) {
+        self.refresh_until_ms = self.refresh_until_ms.max(now_ms);
 
-        let pause_ms = self.hurried_pause_ms();
+        let pause_ms = self.refresh_pause_ms();
         for name in self.names.iter_mut().chain(&mut self.ready_names) {
             self.is_rescheduled |= name.bring_forward(pause_ms, now_ms);
         }
@@ -289,8 +289,8 @@ impl Discovery {
         self.environment == Environment::Pod
     }
 
-    pub(super) fn expects_group(&self) -> bool {
-        self.environment != Environment::Unconfigured
+    pub(super) fn is_unconfigured(&self) -> bool {
+        self.environment == Environment::Unconfigured
     }
 
     pub(crate) fn has_only_literals(&self) -> bool {
@@ -340,7 +340,7 @@ impl Discovery {
     }
 
     /// The address by which others place us in their trees and rings: the lowest that DNS lists.
-    pub(crate) fn own_place(&self) -> Option<SocketAddr> {
+    pub(crate) fn own_ring_address(&self) -> Option<SocketAddr> {
         let listed = self.own.iter().filter(|own| own.is_listed);
         let lowest = listed.min_by_key(|own| own.address);
         lowest.or(self.own.first()).map(|own| own.address)
@@ -474,11 +474,11 @@ struct Answer {
 
 impl Resolution {
     fn into_answer(self) -> Option<Answer> {
-        let can_list_us = matches!(self, Self::Complete(_) | Self::NotYet);
+        let can_list_us = matches!(self, Self::Complete(_) | Self::NoRecords);
         let (coverage, addresses) = match self {
             Self::Complete(addresses) | Self::Foreign(addresses) => (Coverage::Complete, addresses),
             Self::Truncated(addresses) => (Coverage::Truncated, addresses),
-            Self::NotYet => (Coverage::Empty, Vec::new()),
+            Self::NoRecords => (Coverage::Empty, Vec::new()),
             Self::Unconfirmed | Self::Unknown => return None,
         };
         Some(Answer { coverage, addresses, can_list_us })

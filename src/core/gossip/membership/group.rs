@@ -26,7 +26,7 @@ pub(crate) fn may_start_alone(members: &Members) -> bool {
 /// Whether a node that has waited in vain may claim the map, although DNS does not list it. Nobody
 /// has told the node of a group, and it has found none.
 pub(crate) fn may_claim_map_alone(members: &Members) -> bool {
-    !members.discovery.expects_group() && members.all().is_empty()
+    members.discovery.is_unconfigured() && members.all().is_empty()
 }
 
 /// Whether a write for all replicas needs no peer: every other pod that this node has heard of
@@ -70,9 +70,9 @@ pub(crate) fn owes_no_tombstones(members: &Members) -> bool {
 
 /// The time span in which every look-up, up to the latest, has shown no other pod.
 #[derive(Default)]
-pub struct LoneLookUps(Option<RangeInclusive<u64>>);
+pub struct SoleMemberWindow(Option<RangeInclusive<u64>>);
 
-impl LoneLookUps {
+impl SoleMemberWindow {
     pub fn record(&mut self, members: &Members, now_ms: u64) {
         let first_ms = self.0.take().map_or(now_ms, |span| *span.start());
         if is_list_credible(members)
@@ -138,8 +138,8 @@ pub struct LargerPod {
 pub(crate) fn larger_pod(members: &Members) -> Option<LargerPod> {
     let staying = members.all().iter().filter(|member| !member.is_draining());
     let larger = staying.filter_map(|member| {
-        let Process { outgrown_size, responded_ms, .. } = *member.process()?;
-        Some(LargerPod { address: member.address, size: outgrown_size?, responded_ms })
+        let Process { larger_peer_size, responded_ms, .. } = *member.process()?;
+        Some(LargerPod { address: member.address, size: larger_peer_size?, responded_ms })
     });
     larger.max_by_key(|pod| pod.responded_ms)
 }

@@ -143,8 +143,8 @@ impl Members {
 
     /// The addresses in their order, as a ring that begins after our own.
     pub(crate) fn ring(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        let own_place = self.discovery.own_place();
-        let start = self.members.partition_point(|member| Some(member.address) < own_place);
+        let own_ring_address = self.discovery.own_ring_address();
+        let start = self.members.partition_point(|member| Some(member.address) < own_ring_address);
         let (before, after) = self.members.split_at(start);
         after.iter().chain(before).map(|member| member.address)
     }
@@ -374,7 +374,7 @@ impl Members {
 
     /// Records that a call to this address, which is not ours, was routed back to this process.
     pub fn record_loop_back(&mut self, address: SocketAddr) {
-        self.update(address, |member| member.balancing.record_other_process());
+        self.update(address, |member| member.load_balancer.record_other_process());
     }
 
     /// Records that this node and the peers at the matching addresses refuse each other, since
@@ -485,7 +485,7 @@ impl Members {
         // A new pod calls a moment before DNS lists it. Later calls trigger no look-ups, since a
         // caller behind NAT or a proxy never gets listed.
         if is_first_contact {
-            self.discovery.hurry(now_ms);
+            self.discovery.refresh_soon(now_ms);
         }
 
         if self.is_draining {
@@ -687,8 +687,8 @@ impl Members {
 
     /// Whether it takes more connections to tell if this member's address is load-balanced.
     pub(crate) fn needs_probe(&self, member: &Member) -> bool {
-        let is_decided = member.balancing.is_one_process() || member.is_load_balanced();
-        !is_decided && (self.may_be_cluster_ip(member) || member.balancing.keeps_changing())
+        let is_decided = member.load_balancer.is_one_process() || member.is_load_balanced();
+        !is_decided && (self.may_be_cluster_ip(member) || member.load_balancer.keeps_changing())
     }
 
     fn may_be_cluster_ip(&self, member: &Member) -> bool {
@@ -704,22 +704,22 @@ impl Members {
         // sign of more pods: another process has responded there, or one that we never reach has
         // called.
         !self.discovery.has_only_literals()
-            || member.balancing.has_changed()
+            || member.load_balancer.has_changed()
             || self.unlisted_peers.has_unreached_caller()
     }
 
     /// The addresses whose process also responds at a lower address, as pods with both IPv4 and
     /// IPv6 do.
-    pub(crate) fn second_addresses(&self) -> Vec<SocketAddr> {
+    pub(crate) fn duplicate_addresses(&self) -> Vec<SocketAddr> {
         let mut seen_nodes = Vec::new();
-        let mut second_addresses = Vec::new();
+        let mut duplicate_addresses = Vec::new();
         for member in self.members.iter().filter(|member| member.is_alive()) {
             match seen_nodes.binary_search(&member.node()) {
-                Ok(_) => second_addresses.push(member.address),
+                Ok(_) => duplicate_addresses.push(member.address),
                 Err(index) => seen_nodes.insert(index, member.node()),
             }
         }
-        second_addresses
+        duplicate_addresses
     }
 }
 
@@ -758,7 +758,7 @@ impl Members {
         member.health.has_responded_since(self.newcomer_response)
     }
 
-    /// The addresses that keep this node from resting: those that are untried, failing or draining,
+    /// The addresses that keep this node from being idle: those that are untried, failing or draining,
     /// or whose map may differ.
     pub(crate) fn unsettled(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.members.iter().filter(|member| !self.is_settled(member)).map(|member| member.address)

@@ -30,7 +30,7 @@ pub use peer_exchange::answer_about_peers;
 pub use transitions::{Transition, Transitions};
 
 pub(super) use discovery::LOOK_UP_EVERY_MS;
-pub(super) use group::LoneLookUps;
+pub(super) use group::SoleMemberWindow;
 pub(super) use member::{MAX_PAUSE_MS, Priority, Release, TreeRole};
 pub(super) use members::TableChange;
 pub(super) use peer_exchange::{complete_params, record_peer_exchange};

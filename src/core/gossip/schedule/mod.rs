@@ -10,7 +10,7 @@ mod scheduler;
 
 pub use calls::{MAX_OPENED, TokenBucket};
 pub use events::{Event, Outcome};
-pub use scheduler::{Action, Scheduler, Waiting};
+pub use scheduler::{Action, Scheduler, SyncDemand};
 
 pub(super) use calls::MIN_TIMEOUT_MS;
-pub(super) use scheduler::want_unserved;
+pub(super) use scheduler::schedule_push_fallbacks;

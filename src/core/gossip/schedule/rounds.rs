@@ -4,10 +4,10 @@
 //! Each round calls the next peer of a shuffled list, the *cycle*. In this way a write reaches all
 //! N nodes in O(log N) rounds (Karp et al., "Randomized Rumor Spreading", 2000).
 //!
-//! While all peers agree, a node *rests*: its interval backs off, doubling with each round up to a
-//! limit. Any write, failure or change of peers ends the rest.
+//! While all peers agree, a node is *idle*: its interval backs off, doubling with each round up to
+//! a limit. Any write, failure or change of peers resets this *idle backoff*.
 //!
-//! While a node rests, most of its rounds call the peer with the next higher address, its
+//! While a node is idle, most of its rounds call the peer with the next higher address, its
 //! successor, instead of following the cycle. The successors form a *ring*, so one interval still
 //! reveals any difference or dead node, over connections that stay open and rarely cross between
 //! sites. A large group also uses the ring while pushes are flowing and the rounds find nothing to
@@ -26,13 +26,13 @@ const MAX_TRIES: u32 = 3;
 /// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
-/// Rounds without a write before a node may rest. They catch any pushes that it has missed.
+/// Rounds without a write before the backoff begins. They catch any pushes that it has missed.
 const QUIET_ROUNDS: u32 = 5;
 
-/// The longest interval at rest: well below the 60 s for which an idle connection is kept.
-const MAX_REST_MS: u64 = 30_000;
+/// The longest idle interval: well below the 60 s for which an idle connection is kept.
+const MAX_IDLE_INTERVAL_MS: u64 = 30_000;
 
-/// At least this many rounds fit into the tombstone TTL, so that a resting node never counts as
+/// At least this many rounds fit into the tombstone TTL, so that an idle node never counts as
 /// isolated.
 const MIN_ROUNDS_PER_TOMBSTONE_TTL: u64 = 10;
 
@@ -42,7 +42,7 @@ pub(super) struct Rounds {
     base_interval_ms: u64,
     /// The current interval.
     interval_ms: u64,
-    /// Our tombstone TTL, if the node may rest.
+    /// Our tombstone TTL, if the idle backoff is enabled.
     tombstone_ttl_ms: Option<u64>,
     /// Rounds since the last write, failure or change of peers.
     quiet_rounds: u32,
@@ -68,7 +68,7 @@ enum Route {
 }
 
 impl Rounds {
-    /// Rounds whose interval stays fixed unless [`Rounds::allow_rest`] is called.
+    /// Rounds whose interval stays fixed unless [`Rounds::enable_idle_backoff`] is called.
     pub fn new(interval_ms: u64, now_ms: u64, mut rng: Rng) -> Self {
         Self {
             due_ms: now_ms + rng.u64(0..=interval_ms),
@@ -85,16 +85,16 @@ impl Rounds {
         }
     }
 
-    pub fn allow_rest(&mut self, tombstone_ttl_ms: u64) {
+    pub fn enable_idle_backoff(&mut self, tombstone_ttl_ms: u64) {
         self.tombstone_ttl_ms = Some(tombstone_ttl_ms);
     }
 
-    /// The longest interval at rest.
+    /// The longest idle interval.
     fn max_interval_ms(&self, members: &Members) -> u64 {
         let Some(own_ttl_ms) = self.tombstone_ttl_ms else { return self.base_interval_ms };
 
         let ttl_ms = members.tombstone_ttls.shortest_ms(own_ttl_ms);
-        MAX_REST_MS.min(ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL).max(self.base_interval_ms)
+        MAX_IDLE_INTERVAL_MS.min(ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL).max(self.base_interval_ms)
     }
 
     /// The peer to call now, if a round is due or has tries left.
@@ -121,7 +121,10 @@ impl Rounds {
 
     fn begin(&mut self, members: &Members, now_ms: u64) {
         let next_in_ms = self.plan(members, now_ms);
-        debug_assert!(self.interval_ms >= self.base_interval_ms, "a rest only slows the rounds");
+        debug_assert!(
+            self.interval_ms >= self.base_interval_ms,
+            "the backoff only slows the rounds"
+        );
 
         self.due_ms = now_ms + next_in_ms;
         self.tries_left = MAX_TRIES;
@@ -136,16 +139,16 @@ impl Rounds {
     /// Takes the next free peer from the cycle. If no peer is free, the round ends.
     fn use_try(&mut self, members: &Members, calls: &OpenCalls, now_ms: u64) -> Option<SocketAddr> {
         // After any write, a peer whose entries do not fit here is compared key by key, and in
-        // vain. So that peer is always called about as rarely as at rest. The pause is only half of
-        // the resting interval, or a round that jitter has brought forward would skip the peer.
+        // vain. So that peer is always called about as rarely as when idle. The pause is only half
+        // of the idle interval, or a round that jitter has brought forward would skip the peer.
         let pause_ms = self.max_interval_ms(members) / 2;
 
         let is_free = |peer: &SocketAddr| {
             members.get(*peer).is_some_and(|member| {
                 let excess = member.process_with_excess();
-                let rests_until_ms = excess.map_or(0, |process| process.responded_ms + pause_ms);
+                let paused_until_ms = excess.map_or(0, |process| process.responded_ms + pause_ms);
 
-                now_ms >= member.plan.back_off().until_ms().max(rests_until_ms)
+                now_ms >= member.plan.back_off().until_ms().max(paused_until_ms)
                     && calls.has_room_for(member, Purpose::Round)
             })
         };
@@ -166,7 +169,7 @@ impl Rounds {
         self.rng.shuffle(&mut self.cycle);
     }
 
-    /// Decides whether the node rests, and whom the round contacts first. Returns the time until
+    /// Decides whether the node is idle, and whom the round contacts first. Returns the time until
     /// the next round.
     fn plan(&mut self, members: &Members, now_ms: u64) -> u64 {
         let pushes_flow_smoothly = self.has_map_changed && self.is_in_order;
@@ -178,8 +181,8 @@ impl Rounds {
 
         self.quiet_rounds = self.quiet_rounds.wrapping_add(1);
         let max_interval_ms = self.max_interval_ms(members);
-        let is_rest_allowed = max_interval_ms > self.base_interval_ms;
-        if !is_rest_allowed || self.quiet_rounds <= QUIET_ROUNDS {
+        let is_backoff_enabled = max_interval_ms > self.base_interval_ms;
+        if !is_backoff_enabled || self.quiet_rounds <= QUIET_ROUNDS {
             return self.jittered_interval_ms();
         }
 
@@ -189,14 +192,14 @@ impl Rounds {
         let gets_pushes = is_called && group::why_incomplete(members).is_none();
         let unsettled: Vec<SocketAddr> = members.unsettled().collect();
         if members.all().is_empty() || (gets_pushes && unsettled.is_empty()) {
-            return self.plan_resting_round(members);
+            return self.plan_idle_round(members);
         }
 
         self.plan_settling_round(unsettled);
         self.jittered_interval_ms()
     }
 
-    fn plan_resting_round(&mut self, members: &Members) -> u64 {
+    fn plan_idle_round(&mut self, members: &Members) -> u64 {
         self.interval_ms = self.max_interval_ms(members).min(2 * self.interval_ms);
 
         match self.route_along_ring(members) {
@@ -206,8 +209,8 @@ impl Rounds {
         }
     }
 
-    /// Prefers one of the peers that keep the node from resting, but only in every other round: a
-    /// peer that never settles must not displace the others.
+    /// Prefers one of the peers that keep the node from being idle, but only in every other round:
+    /// a peer that never settles must not displace the others.
     fn plan_settling_round(&mut self, unsettled: Vec<SocketAddr>) {
         self.interval_ms = self.base_interval_ms;
 
@@ -224,7 +227,7 @@ impl Rounds {
             return Route::Elsewhere;
         }
 
-        if members.discovery.own_place().is_none() {
+        if members.discovery.own_ring_address().is_none() {
             return Route::Ring;
         }
 
@@ -246,7 +249,7 @@ impl Rounds {
         self.interval_ms
     }
 
-    pub fn is_resting(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.interval_ms > self.base_interval_ms
     }
 
@@ -269,18 +272,18 @@ impl Rounds {
 
     pub fn note_map_changed(&mut self, now_ms: u64) {
         self.has_map_changed = true;
-        self.end_rest(now_ms);
+        self.reset_idle_backoff(now_ms);
     }
 
     /// An exchange has failed, or has found something to repair.
-    pub fn note_disorder(&mut self, now_ms: u64) {
+    pub fn note_failure_or_repair(&mut self, now_ms: u64) {
         self.is_in_order = false;
-        self.end_rest(now_ms);
+        self.reset_idle_backoff(now_ms);
     }
 
-    pub fn end_rest(&mut self, now_ms: u64) {
+    pub fn reset_idle_backoff(&mut self, now_ms: u64) {
         self.quiet_rounds = 0;
-        if !self.is_resting() {
+        if !self.is_idle() {
             return;
         }
 

@@ -3,7 +3,7 @@
 //! The periodic [rounds](super::rounds) alone guarantee convergence. The scheduler opens a further
 //! exchange only when one is *wanted*, because a member has yet to confirm something. An exchange
 //! is wanted either with one member, at some [`Priority`], or with all members, while a start, a
-//! write, a drain or a rejoin is [`Waiting`] for their answers.
+//! write, a drain or a rejoin waits for their answers: see [`SyncDemand`].
 //!
 //! An exchange satisfies all the wants that existed when it began, whatever it was opened for. If
 //! it fails or stays incomplete, it is retried, until the peer keeps failing or the retries move no
@@ -24,7 +24,7 @@ use std::cmp::Reverse;
 use std::net::SocketAddr;
 
 /// How soon the next round comes after an exchange has shown that this node has missed pushes.
-const HURRIED_ROUND_MS: u64 = 100;
+const EARLY_ROUND_MS: u64 = 100;
 
 /// The rate limit of the calls that nobody waits for.
 const SPARE_BURST: u32 = 32;
@@ -44,7 +44,7 @@ const ASK_AGAIN_MS: u64 = 200;
 pub struct Scheduler {
     rounds: Rounds,
     calls: OpenCalls,
-    wanted_of_all: WantedOfAll,
+    member_poll: MemberPoll,
     /// Until then a new node wants one call to each member.
     announce_until_ms: u64,
     spare_tokens: TokenBucket,
@@ -61,13 +61,13 @@ pub enum Action {
     WaitUntil(u64),
 }
 
-/// Who waits for the members' answers.
+/// How urgently the node needs an exchange with every member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Waiting {
+pub enum SyncDemand {
     #[default]
-    Nobody,
+    None,
     /// The node is starting, or a write waits for replicas.
-    Somebody,
+    Normal,
     /// The node is draining or is rejoining, and cannot wait for a back-off to end.
     LastChance,
 }
@@ -79,16 +79,16 @@ impl Scheduler {
         Self {
             rounds: Rounds::new(interval_ms, now_ms, rng.fork()),
             calls: OpenCalls::default(),
-            wanted_of_all: WantedOfAll::default(),
+            member_poll: MemberPoll::default(),
             announce_until_ms: 0,
             spare_tokens: TokenBucket::new(SPARE_BURST, SPARE_EVERY_MS, now_ms),
             rng,
         }
     }
 
-    /// Lets the interval grow at rest, but never so far that the node would count as isolated.
-    pub fn allow_rest(&mut self, tombstone_ttl_ms: u64) {
-        self.rounds.allow_rest(tombstone_ttl_ms);
+    /// Lets the interval grow while the map is idle, but never so far that the node would count as isolated.
+    pub fn enable_idle_backoff(&mut self, tombstone_ttl_ms: u64) {
+        self.rounds.enable_idle_backoff(tombstone_ttl_ms);
     }
 
     /// Makes a new node call each peer once, so that the peers look it up ahead of their schedule.
@@ -102,13 +102,13 @@ impl Scheduler {
     }
 
     /// Keeps the rounds at the configured interval for now.
-    pub(crate) fn end_rest(&mut self, now_ms: u64) {
-        self.rounds.end_rest(now_ms);
+    pub(crate) fn reset_idle_backoff(&mut self, now_ms: u64) {
+        self.rounds.reset_idle_backoff(now_ms);
     }
 
     /// Whether the rounds are further apart than configured.
-    pub(crate) fn is_resting(&self) -> bool {
-        self.rounds.is_resting()
+    pub(crate) fn is_idle(&self) -> bool {
+        self.rounds.is_idle()
     }
 
     pub fn handle(
@@ -123,20 +123,22 @@ impl Scheduler {
             Event::Changed => {}
             Event::MissedPush => {
                 // The node has probably missed other pushes too.
-                self.rounds.note_disorder(now_ms);
-                self.rounds.begin_no_later_than(now_ms + HURRIED_ROUND_MS);
+                self.rounds.note_failure_or_repair(now_ms);
+                self.rounds.begin_no_later_than(now_ms + EARLY_ROUND_MS);
             }
             Event::Repair(height) => outbox.repair(height),
             Event::Ended(peer, result) => self.handle_end(peer, result, members, outbox, now_ms),
-            Event::ClockWasSet => self.rounds.end_rest(now_ms),
-            Event::Refused(peer) if members.is_listed(peer) => self.rounds.end_rest(now_ms),
-            Event::Refused(_) => members.discovery.hurry(now_ms),
+            Event::ClockWasSet => self.rounds.reset_idle_backoff(now_ms),
+            Event::Refused(peer) if members.is_listed(peer) => {
+                self.rounds.reset_idle_backoff(now_ms)
+            }
+            Event::Refused(_) => members.discovery.refresh_soon(now_ms),
         }
     }
 
     /// Brings the members up to date, replaces slow forwarders, and rebuilds the tree if need be.
     /// Returns whether members were added or removed.
-    pub fn follow_members(
+    pub fn update_members(
         &mut self,
         members: &mut Members,
         outbox: &mut Outbox,
@@ -148,8 +150,8 @@ impl Scheduler {
         let Some(change) = members.take_change() else { return false };
         rebuild_tree(members, outbox);
         if change >= TableChange::Addresses {
-            self.rounds.end_rest(now_ms);
-            self.wanted_of_all.start_over(members.next_call());
+            self.rounds.reset_idle_backoff(now_ms);
+            self.member_poll.start_over(members.next_call());
         }
         if change == TableChange::FirstAddresses {
             self.rounds.begin_no_later_than(now_ms);
@@ -185,21 +187,22 @@ impl Scheduler {
         })
     }
 
-    /// Records who waits for the members' answers, and for which call and revision.
-    pub fn follow_waiting(
+    /// Records how urgently all members must be asked, and for which call and revision.
+    pub fn set_sync_demand(
         &mut self,
-        waiting: Waiting,
+        demand: SyncDemand,
         sync_point: SyncPoint,
         members: &mut Members,
         now_ms: u64,
     ) {
-        if waiting != Waiting::Nobody {
+        if demand != SyncDemand::None {
             // To ask all peers, the node needs a current list of them.
-            members.discovery.hurry_once(now_ms);
+            members.discovery.refresh_once(now_ms);
         }
 
-        let asks_anew = self.wanted_of_all.follow(waiting, sync_point, members.next_call(), now_ms);
-        if asks_anew && waiting == Waiting::LastChance {
+        let asks_anew =
+            self.member_poll.set_demand(demand, sync_point, members.next_call(), now_ms);
+        if asks_anew && demand == SyncDemand::LastChance {
             members.end_back_offs(now_ms);
         }
     }
@@ -207,10 +210,10 @@ impl Scheduler {
 
 // Beginning calls.
 impl Scheduler {
-    /// What to do now. Call this after [`Self::follow_members`] and [`Self::follow_waiting`], and
+    /// What to do now. Call this after [`Self::update_members`] and [`Self::set_sync_demand`], and
     /// again until it says to wait.
     pub fn step(&mut self, members: &mut Members, outbox: &mut Outbox, now_ms: u64) -> Action {
-        want_unserved(members, outbox);
+        schedule_push_fallbacks(members, outbox);
 
         let round_peer = self.rounds.next_peer(members, &self.calls, now_ms);
         members.discovery.follow_rounds(self.rounds.interval_ms());
@@ -233,8 +236,8 @@ impl Scheduler {
         // A confirmation counts only if its member has responded after the latest new process did,
         // since that process may have replaced the member.
         let is_outdated = member.is_alive() && !members.is_still_there(member);
-        let is_awaited = self.wanted_of_all.waiting != Waiting::Nobody
-            && (is_outdated || self.wanted_of_all.is_beyond(member.plan.asked()));
+        let is_awaited = self.member_poll.demand != SyncDemand::None
+            && (is_outdated || self.member_poll.is_beyond(member.plan.asked()));
         let is_unannounced = now_ms < self.announce_until_ms && member.plan.awaits_first_call();
         // If a call of the join has moved no record, only the rate-limited retry repeats it.
         let is_untold = members.join_awaits(member) && !member.plan.was_futile();
@@ -275,7 +278,7 @@ impl Scheduler {
         let first = due.min_by_key(|&(member, priority)| {
             let place = match priority {
                 Priority::Push => outbox.place(member.address),
-                _ => self.wanted_of_all.place(member.plan.asked()),
+                _ => self.member_poll.place(member.plan.asked()),
             };
             (member.is_suspect(), Reverse(priority), place, !member.is_alive())
         });
@@ -296,7 +299,7 @@ impl Scheduler {
         if let Some(member) = members.get(peer) {
             self.calls.begin(member, purpose, now_ms);
         }
-        let wanted = members.begin_call(peer, self.wanted_of_all.sync_point.revision);
+        let wanted = members.begin_call(peer, self.member_poll.sync_point.revision);
 
         let height = outbox.note_exchange_begun(peer);
         let delivers = height > 0 || wanted >= Some(Priority::Soon);
@@ -307,7 +310,7 @@ impl Scheduler {
     /// When a peer next counts as slow, a round is due, or all members are asked again.
     fn next_timer_ms(&self, members: &Members, outbox: &Outbox) -> u64 {
         let round_ms = self.calls.has_unreserved_room().then(|| self.rounds.due_ms());
-        let timers = [self.calls.next_slow_at_ms(), round_ms, self.wanted_of_all.again_at_ms()];
+        let timers = [self.calls.next_slow_at_ms(), round_ms, self.member_poll.again_at_ms()];
 
         let acks = self.acks_due(members, outbox).map(|(_, due_ms)| due_ms);
         timers.into_iter().flatten().chain(acks).min().unwrap_or(u64::MAX)
@@ -335,14 +338,14 @@ impl Scheduler {
             }
 
             members.record_failed_exchange(peer, failure, now_ms);
-            members.discovery.hurry_once(now_ms);
+            members.discovery.refresh_once(now_ms);
             Outcome::Failed
         });
         if outcome == Outcome::OwnAddress {
             members.add_own_address(peer);
         }
         if outcome.is_eventful() {
-            self.rounds.note_disorder(now_ms);
+            self.rounds.note_failure_or_repair(now_ms);
         }
 
         let Some(call) = call else { return };
@@ -377,7 +380,7 @@ impl Scheduler {
             Outcome::Failed => {
                 // A pod that started along with us may not be listening yet.
                 let is_starting = now_ms < self.announce_until_ms
-                    && self.wanted_of_all.waiting == Waiting::Somebody;
+                    && self.member_poll.demand == SyncDemand::Normal;
                 if is_starting && has_never_responded && !call.is_slow {
                     plan.retry_at(now_ms + NEW_BACK_OFF_MS);
                 }
@@ -414,7 +417,7 @@ impl Scheduler {
         // A new connection becomes a link only with its second exchange. That exchange is opened
         // now, so that no write has to wait for it.
         let is_link_wanted =
-            members.may_reuse_connection(peer) && outbox.has_branch(peer) && !self.is_resting();
+            members.may_reuse_connection(peer) && outbox.has_branch(peer) && !self.is_idle();
         let opens_link = members
             .update_tree_role(peer, |role| role.record_call_ended(is_undecided && is_link_wanted));
         if opens_link == Some(true) {
@@ -425,7 +428,7 @@ impl Scheduler {
 
 /// Wants an exchange with each peer that lacks writes which no link can carry. Returns whether any
 /// of them was not wanted so urgently before.
-pub(crate) fn want_unserved(members: &mut Members, outbox: &mut Outbox) -> bool {
+pub(crate) fn schedule_push_fallbacks(members: &mut Members, outbox: &mut Outbox) -> bool {
     let mut is_any_new = false;
     for peer in outbox.take_unserved() {
         is_any_new |= members.want(peer, Priority::Push);
@@ -434,44 +437,45 @@ pub(crate) fn want_unserved(members: &mut Members, outbox: &mut Outbox) -> bool 
 }
 
 fn rebuild_tree(members: &Members, outbox: &mut Outbox) {
-    let second_addresses = members.second_addresses();
+    let duplicate_addresses = members.duplicate_addresses();
     let mut peers = members.addresses();
-    peers.retain(|peer| !second_addresses.contains(peer));
+    peers.retain(|peer| !duplicate_addresses.contains(peer));
 
     // The tree is built around our own address. If we do not know that address, no peer uses us
     // as a forwarder, so our tree need not fit theirs and any address can stand in.
-    let own_place = members.discovery.own_place().or(peers.first().copied());
+    let own_ring_address = members.discovery.own_ring_address().or(peers.first().copied());
     let may_forward = |peer: &SocketAddr| members.get(*peer).is_some_and(Member::may_forward);
-    outbox
-        .set_branches(own_place.map(|own| branches(own, &peers, &may_forward)).unwrap_or_default());
+    outbox.set_branches(
+        own_ring_address.map(|own| branches(own, &peers, &may_forward)).unwrap_or_default(),
+    );
 }
 
-/// What is wanted of every member.
+/// Asks every member in turn, again and again, for as long as there is a [`SyncDemand`].
 #[derive(Default)]
-struct WantedOfAll {
-    waiting: Waiting,
+struct MemberPoll {
+    demand: SyncDemand,
     sync_point: SyncPoint,
-    /// The first call since the waiting began, or since the members changed.
+    /// The first call since the demand changed, or since the members changed.
     first_call: u64,
     again_at_ms: u64,
 }
 
-impl WantedOfAll {
-    /// Records who waits, and for what. Returns whether all members are asked anew.
-    fn follow(
+impl MemberPoll {
+    /// Records the demand, and what it is for. Returns whether all members are asked anew.
+    fn set_demand(
         &mut self,
-        waiting: Waiting,
+        demand: SyncDemand,
         sync_point: SyncPoint,
         next_call: u64,
         now_ms: u64,
     ) -> bool {
         debug_assert!(sync_point.call <= next_call, "the next call satisfies any waiter");
         self.sync_point = self.sync_point.join(sync_point);
-        if waiting != self.waiting {
-            self.waiting = waiting;
+        if demand != self.demand {
+            self.demand = demand;
             self.start_over(next_call);
         }
-        if waiting == Waiting::Nobody || now_ms < self.again_at_ms {
+        if demand == SyncDemand::None || now_ms < self.again_at_ms {
             return false;
         }
 
@@ -498,6 +502,6 @@ impl WantedOfAll {
 
     /// When all members are asked again.
     fn again_at_ms(&self) -> Option<u64> {
-        (self.waiting != Waiting::Nobody).then_some(self.again_at_ms)
+        (self.demand != SyncDemand::None).then_some(self.again_at_ms)
     }
 }

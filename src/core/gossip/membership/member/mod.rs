@@ -22,7 +22,7 @@ mod join_progress;
 mod call_plan;
 mod tree_role;
 mod process;
-mod balancing;
+mod load_balancer;
 
 pub use call_plan::{BackOff, CallPlan, MAX_PAUSE_MS, Priority, SyncPoint};
 pub use health::{Failure, SETTLED_MS};
@@ -31,9 +31,9 @@ pub use tree_role::TreeRole;
 
 use crate::core::exchange::Summary;
 use crate::core::wire::MapStatus;
-use balancing::Balancing;
 use health::Health;
 use join_progress::JoinProgress;
+use load_balancer::LoadBalancerDetector;
 use std::net::SocketAddr;
 
 /// One address of a peer.
@@ -53,7 +53,7 @@ pub struct Member {
     pub(crate) join: JoinProgress,
     pub(crate) plan: CallPlan,
     pub(crate) tree: TreeRole,
-    pub(super) balancing: Balancing,
+    pub(super) load_balancer: LoadBalancerDetector,
 }
 
 // What DNS and other pods have said.
@@ -71,7 +71,7 @@ impl Member {
             join: JoinProgress::default(),
             plan: CallPlan::default(),
             tree: TreeRole::default(),
-            balancing: Balancing::default(),
+            load_balancer: LoadBalancerDetector::default(),
         }
     }
 
@@ -143,9 +143,9 @@ impl Member {
     pub(super) fn record_responder(&mut self, node: u32, twin: Option<Process>, is_probe: bool) {
         let previous = self.node();
         if previous.is_some_and(|previous| previous != node) {
-            self.balancing.record_other_process();
+            self.load_balancer.record_other_process();
         } else if is_probe {
-            self.balancing.record_same_process();
+            self.load_balancer.record_same_process();
         }
 
         if previous != Some(node) {
@@ -249,7 +249,7 @@ impl Member {
     }
 
     pub(crate) fn is_load_balanced(&self) -> bool {
-        self.process.is_some() && self.balancing.is_balanced()
+        self.process.is_some() && self.load_balancer.is_balanced()
     }
 
     pub(crate) fn is_draining(&self) -> bool {

@@ -31,8 +31,8 @@ pub struct Process {
     pub is_full: bool,
     /// See [`Summary::reported_ttl_source`].
     pub ttl_source: Option<TtlSource>,
-    /// See [`Summary::outgrown_by`].
-    pub outgrown_size: Option<Size>,
+    /// See [`Summary::larger_peer_size`].
+    pub larger_peer_size: Option<Size>,
     /// Our last successful call, if it found the process [too small](Summary::is_peer_too_small).
     pub too_small_at: Option<SyncPoint>,
     /// Whether our last successful call brought us everything that the process had.
@@ -52,7 +52,7 @@ pub struct Process {
     known_revision: u64,
     /// Our revision at the last exchange that found both stores equal, and in which we also
     /// recorded the process's current revision as seen.
-    agreed_revision: u64,
+    equal_revision: u64,
 }
 
 /// What the last exchange has found. `since_ms` is the time since which every exchange has left
@@ -60,7 +60,7 @@ pub struct Process {
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 enum Comparison {
     /// Neither side had anything that the other lacked.
-    Agreed,
+    Equal,
     /// The stores differed, and the exchange has made them equal.
     #[default]
     Repaired,
@@ -94,7 +94,7 @@ impl Process {
         let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
         let since_ms = self.incomplete_since_ms().unwrap_or(now_ms);
         self.comparison = match (summary.is_complete(), has_moved_nothing) {
-            (true, true) => Comparison::Agreed,
+            (true, true) => Comparison::Equal,
             (true, false) => Comparison::Repaired,
             (false, true) if summary.is_either_side_full => Comparison::Stalemate { since_ms },
             (false, _) => Comparison::Incomplete { since_ms },
@@ -107,8 +107,8 @@ impl Process {
         if summary.is_complete() {
             self.known_revision = self.known_revision.max(summary.revision);
         }
-        if self.agrees() && summary.has_seen_current_revision {
-            self.agreed_revision = summary.revision;
+        if self.found_no_difference() && summary.has_seen_current_revision {
+            self.equal_revision = summary.revision;
         }
     }
 
@@ -118,7 +118,7 @@ impl Process {
         self.map_status = summary.map_status_of_peer();
         self.is_full = summary.peer_is_full;
         self.ttl_source = summary.reported_ttl_source;
-        self.outgrown_size = summary.outgrown_by;
+        self.larger_peer_size = summary.larger_peer_size;
         self.too_small_at =
             summary.is_peer_too_small.then_some(SyncPoint { call, revision: summary.revision });
         self.has_given_all = summary.has_all_of_peer;
@@ -152,8 +152,10 @@ impl Process {
         self.filled_revision = 0;
     }
 
-    pub fn agrees(&self) -> bool {
-        self.comparison == Comparison::Agreed
+    /// Whether the stores were equal already when the last exchange began. Under steady writes they
+    /// never are. `/peers` and the metrics call this "agree".
+    pub fn found_no_difference(&self) -> bool {
+        self.comparison == Comparison::Equal
     }
 
     pub(super) fn is_in_stalemate(&self) -> bool {
@@ -166,7 +168,7 @@ impl Process {
             Comparison::Incomplete { since_ms } | Comparison::Stalemate { since_ms } => {
                 Some(since_ms)
             }
-            Comparison::Agreed | Comparison::Repaired => None,
+            Comparison::Equal | Comparison::Repaired => None,
         }
     }
 
@@ -178,7 +180,7 @@ impl Process {
     pub fn is_settled(&self, revision: u64) -> bool {
         // We need to have seen the peer's current revision. Otherwise, should the peer become
         // isolated, we could not show it afterwards which of its keys were deleted.
-        let is_up_to_date = self.agrees() && self.agreed_revision == revision;
+        let is_up_to_date = self.found_no_difference() && self.equal_revision == revision;
 
         !self.is_draining && (is_up_to_date || self.is_in_stalemate())
     }

@@ -28,16 +28,16 @@ const SLOW_BYTES_PER_S: u64 = 256 * 1024;
 /// An exchange counts as a *transfer* from this much traffic on, and as a *conversation* below it.
 const MIN_TRANSFER_BYTES: u64 = 3 * ONE_PACKET_BYTES as u64;
 
-/// The progress of one exchange, seen from one side.
+/// The deadline of one side of an exchange, which moves with the progress.
 #[derive(Clone, Copy)]
-pub struct Pace {
+pub struct ExchangeTimeouts {
     began_ms: u64,
     moved_at_ms: u64,
     earned_until_ms: u64,
     bytes: u64,
 }
 
-impl Pace {
+impl ExchangeTimeouts {
     pub fn new(now_ms: u64) -> Self {
         let earned_until_ms = now_ms + EXCHANGE_GRACE_MS;
         Self { began_ms: now_ms, moved_at_ms: now_ms, earned_until_ms, bytes: 0 }
@@ -109,12 +109,12 @@ mod tests {
 
     /// After how many seconds a burst and then a steady flow is given up, if within an hour.
     fn given_up_after_s(burst_bytes: u64, bytes_per_s: u64) -> Option<u64> {
-        let mut pace = Pace::new(0);
-        pace.record_progress(burst_bytes, 0);
+        let mut timeouts = ExchangeTimeouts::new(0);
+        timeouts.record_progress(burst_bytes, 0);
 
         (1..3_600).find(|second| {
-            let is_over = pace.deadline_ms(0, EXCHANGE_GRACE_MS) <= second * 1000;
-            pace.record_progress(bytes_per_s, second * 1000);
+            let is_over = timeouts.deadline_ms(0, EXCHANGE_GRACE_MS) <= second * 1000;
+            timeouts.record_progress(bytes_per_s, second * 1000);
             is_over
         })
     }
@@ -129,11 +129,11 @@ mod tests {
     #[test]
     fn only_a_slow_transfer_may_be_silent_for_long() {
         for (took_ms, silence_ms, is_slow) in [(10, 1_040, false), (60_000, MAX_SILENCE_MS, true)] {
-            let mut pace = Pace::new(0);
-            pace.record_progress(500_000, took_ms);
+            let mut timeouts = ExchangeTimeouts::new(0);
+            timeouts.record_progress(500_000, took_ms);
 
-            assert_eq!(pace.deadline_ms(took_ms, 1_000), took_ms + silence_ms);
-            assert_eq!(pace.is_slow(), is_slow);
+            assert_eq!(timeouts.deadline_ms(took_ms, 1_000), took_ms + silence_ms);
+            assert_eq!(timeouts.is_slow(), is_slow);
         }
     }
 }

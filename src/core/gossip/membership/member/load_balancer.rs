@@ -16,14 +16,14 @@ const BALANCED_AFTER_CHANGES: u8 = 4;
 const PROBES_ONCE_BALANCED: u8 = 4 * PROBES;
 
 #[derive(Default)]
-pub struct Balancing {
+pub struct LoadBalancerDetector {
     /// Responses in a row from the same process.
     streak: u8,
     /// How often the process has changed since the last long streak.
     changes: u8,
 }
 
-impl Balancing {
+impl LoadBalancerDetector {
     /// A new connection has reached the same process as the previous connection.
     pub fn record_same_process(&mut self) {
         self.streak = self.streak.saturating_add(1);

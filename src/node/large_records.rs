@@ -23,7 +23,7 @@ const SLOW_FOR_MS: u64 = PAUSE_MS + 15_000;
 const WHILE_SENDING: u64 = u64::MAX;
 
 #[derive(Default)]
-pub struct Transfers {
+pub struct LargeRecordThrottle {
     /// The peers that are sent no further large record, each until the given time.
     occupied: Mutex<Vec<(IpAddr, u64)>>,
     ended: Condvar,
@@ -32,12 +32,12 @@ pub struct Transfers {
 
 /// The right to send a large record to a peer, given back on drop.
 pub struct Transfer<'a> {
-    transfers: &'a Transfers,
+    throttle: &'a LargeRecordThrottle,
     peer: IpAddr,
     pause_until_ms: u64,
 }
 
-impl Transfers {
+impl LargeRecordThrottle {
     /// Waits up to `timeout` until the peer may be sent a large record.
     pub fn begin(&self, peer: IpAddr, now_ms: u64, timeout: Duration) -> Option<Transfer<'_>> {
         let is_occupied = |occupied: &mut Vec<(IpAddr, u64)>| {
@@ -54,7 +54,7 @@ impl Transfers {
         if !peer.is_loopback() {
             occupied.push((peer, WHILE_SENDING));
         }
-        Some(Transfer { transfers: self, peer, pause_until_ms: 0 })
+        Some(Transfer { throttle: self, peer, pause_until_ms: 0 })
     }
 
     /// Lets the peers whose transfers have failed be sent large records again.
@@ -81,11 +81,11 @@ impl Transfer<'_> {
 
 impl Drop for Transfer<'_> {
     fn drop(&mut self) {
-        let mut occupied = lock(&self.transfers.occupied);
+        let mut occupied = lock(&self.throttle.occupied);
         if let Some((_, until_ms)) = occupied.iter_mut().find(|(peer, _)| *peer == self.peer) {
             *until_ms = self.pause_until_ms;
         }
-        self.transfers.ended.notify_all();
+        self.throttle.ended.notify_all();
     }
 }
 
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn a_peer_gets_one_record_at_a_time_and_none_during_a_pause() {
-        let transfers = Transfers::default();
+        let transfers = LargeRecordThrottle::default();
         let begin = |peer, now_ms| transfers.begin([10, 0, 0, peer].into(), now_ms, Duration::ZERO);
 
         let first = begin(1, 0).unwrap();
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn ending_the_pauses_leaves_a_running_transfer_its_peer() {
-        let transfers = Transfers::default();
+        let transfers = LargeRecordThrottle::default();
         let begin = |peer| transfers.begin([10, 0, 0, peer].into(), 0, Duration::ZERO);
         let _running = begin(1).unwrap();
         begin(2).unwrap().end_with_pause(0);
