@@ -129,7 +129,7 @@ fn json_object(member: &Member, fields: Fields) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::exchange::{Completeness, Summary};
+    use crate::core::exchange::{Claimed, Completeness, Summary, Verified};
     use crate::core::gossip::Failure;
 
     #[test]
@@ -140,9 +140,9 @@ mod tests {
         members.record_failed_exchange(second, Failure::default(), 0);
 
         let summary = Summary {
-            peer: Some(0x1a),
             completeness: Completeness::Complete,
-            clock_offset_ms: Some(-3),
+            claimed: Claimed { node: Some(0x1a), ..Claimed::default() },
+            verified: Verified { clock_offset_ms: Some(-3), ..Verified::default() },
             ..Summary::default()
         };
         members.record_exchange(Some(first), &summary, 1_000);

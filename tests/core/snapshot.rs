@@ -53,7 +53,7 @@ impl Restored {
         self.rejoin.record_exchange(
             members,
             &SoleMemberWindow::default(),
-            summary.peer.map(to_address),
+            summary.claimed.node.map(to_address),
             summary,
             0,
         );
@@ -234,7 +234,7 @@ fn an_entry_that_arrives_during_a_snapshot_is_not_taken_for_deleted() {
     });
 
     let mut restored = restore(&file, 3);
-    assert_eq!(restored.rejoin(&mut witness).purged, 1);
+    assert_eq!(restored.rejoin(&mut witness).counted.purged, 1);
     assert!(restored.store.entry("new").is_some());
 }
 
@@ -270,7 +270,7 @@ fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
 
     assert_eq!(Some(restored.store.set_checkpoint()), witness.proof.version_vector.revision_of(1));
 
-    assert_eq!(restored.rejoin(&mut witness).purged, 0);
+    assert_eq!(restored.rejoin(&mut witness).counted.purged, 0);
     assert!(restored.store.entry("latecomer").is_some());
 }
 
@@ -289,7 +289,7 @@ fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
 
     let called = params_at(&mut restored.rejoin, 0);
     exchange_as((&mut witness, member()), (&mut restored.store, called), WALL_MS);
-    assert_eq!(restored.rejoin(&mut witness).purged, 1);
+    assert_eq!(restored.rejoin(&mut witness).counted.purged, 1);
 
     exchange(&mut restored.store, &mut witness, WALL_MS);
     assert_eq!([restored.store.live(), witness.live()], [2 + 40; 2]);
@@ -313,7 +313,7 @@ fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
         let summary = restored.rejoin_and_record(&mut members, peer);
         assert!(peer.entry("deleted").is_none());
         assert_eq!(peer.entry("unsent").is_some(), catches_up);
-        assert_eq!(summary.has_caught_up, catches_up);
+        assert_eq!(summary.has_caught_up(), catches_up);
     };
     assert_call(&mut early, false);
     assert_call(&mut early, false);
@@ -354,7 +354,9 @@ fn a_comparison_that_was_cut_short_is_no_deletion_report() {
     let summary = restored.rejoin_and_record(&mut members, &mut witness);
 
     assert!(
-        summary.completeness == Completeness::CutShort && summary.purged == 0 && summary.taken > 0,
+        summary.completeness == Completeness::CutShort
+            && summary.counted.purged == 0
+            && summary.counted.taken > 0,
         "{summary:?}"
     );
 
@@ -363,7 +365,7 @@ fn a_comparison_that_was_cut_short_is_no_deletion_report() {
     }
 
     assert!(newcomer.entry(&deleted).is_none());
-    assert_eq!(newcomer.live() as u64, summary.taken, "what is newer than the file passes");
+    assert_eq!(newcomer.live() as u64, summary.counted.taken, "what is newer than the file passes");
 }
 
 #[test]
@@ -396,7 +398,7 @@ fn a_node_has_not_caught_up_while_deleted_keys_remain() {
     }
 
     let mut restored = restore(&save(&mut node), 3);
-    let exchanges = (1..100).find(|_| restored.rejoin(&mut witness).has_caught_up);
+    let exchanges = (1..100).find(|_| restored.rejoin(&mut witness).has_caught_up());
     assert!(exchanges > Some(1));
     assert_eq!(restored.store.live(), MAX_PENDING);
 }
@@ -413,7 +415,10 @@ fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
         (&mut restored, ExchangeParams { withholds_up_to: None, ..params_at(&mut rejoin, 0) });
     let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
 
-    assert_eq!((summary.purged, summary.is_complete(), summary.has_caught_up), (1, false, false));
+    assert_eq!(
+        (summary.counted.purged, summary.is_complete(), summary.has_caught_up()),
+        (1, false, false)
+    );
 }
 
 #[test]
@@ -450,5 +455,5 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
 fn a_draining_node_withholds_nothing() {
     let mut restored = restore(&save(&mut store_with(1, &values("old", 3))), 2);
     restored.store.begin_drain();
-    assert!(restored.rejoin(&mut store(3)).is_confirmed_by_peer);
+    assert!(restored.rejoin(&mut store(3)).verified.is_confirmed_by_peer);
 }

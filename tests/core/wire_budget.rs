@@ -169,7 +169,10 @@ impl Pair {
         self.wall_ms += RECENT_FOR_MS + 1;
         let outcome = exchange(&mut self.initiator, &mut self.responder, self.wall_ms);
         assert!(outcome.initiator.is_complete() && self.initiator.root() == self.responder.root());
-        assert_eq!((outcome.initiator.sent + outcome.responder.sent) as usize, differences);
+        assert_eq!(
+            (outcome.initiator.counted.sent + outcome.responder.counted.sent) as usize,
+            differences
+        );
 
         if change == Change::New {
             for key in &keys {

@@ -2,7 +2,7 @@
 # The rules that tests/scripts/mutations.sh breaks of a DELETE with `replicas`, and of a store that is closed to writes.
 
 deletion "a replica counts without being asked" membership/confirmations.rs 'process.fetched_call >= self.first_call' 'true'
-deletion "a call that left entries out counts" membership/member/process.rs 'if summary.has_all_of_peer {' 'if true {'
+deletion "a call that left entries out counts" membership/member/process.rs 'if summary.verified.has_all_of_peer {' 'if true {'
 deletion "a call from before the request counts" membership/deletion.rs 'first_call: members.next_call(),' 'first_call: members.next_call() - 1,'
 deletion "the fetch sits out the timer" membership/member/call_plan.rs 'self.call.max(other.call)' 'self.call'
 deletion "a key that is present is fetched too" membership/deletion.rs 'if self.missing() > 0 { self.first_call }' 'if true { self.first_call }'

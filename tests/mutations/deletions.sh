@@ -33,7 +33,7 @@ absence "a guest ends an isolation" gossip/lifecycle/rejoin.rs \
 absence "a guest takes the only tombstones away" exchange/conclusions.rs \
     'if !is_confirmed && ' 'if self.gaps.peer_will_lack && '
 absence "a guest carries the keys of a pod that was cut off to the group" gossip/lifecycle/rejoin.rs \
-    '= summary.is_guest && summary.peer_is_isolated' '= false && summary.peer_is_isolated'
+    '= summary.is_guest && summary.claimed.is_isolated' '= false && summary.claimed.is_isolated'
 returning "one bystander uses up the wait of all" gossip/lifecycle/rejoin.rs 'if peer_kind != PeerKind::Bystander ||' 'if true ||'
 
 lone_pod() {
@@ -41,6 +41,6 @@ lone_pod() {
 }
 lone_pod "one DNS answer makes a pod alone" gossip/membership/group.rs 'has_lasted && is_list' '(has_lasted || true) && is_list'
 lone_pod "a DNS outage counts as being alone" gossip/membership/group.rs '&& !members.discovery.is_silent()' ''
-lone_pod "a guest's TOMBSTONE_TTL is adopted" exchange/conclusions.rs 'if !self.summary.peer_is_draining {' 'if true {'
+lone_pod "a guest's TOMBSTONE_TTL is adopted" exchange/conclusions.rs 'if !self.summary.claimed.is_draining {' 'if true {'
 lone_pod "each Job waits for a single replica" gossip/lifecycle/rejoin.rs 'Self::Alone' 'Self::Expected'
 lone_pod "a guest keeps a pod from being alone" gossip/membership/group.rs 'member.process().is_some() && !member.is_guest();' 'member.process().is_some();'

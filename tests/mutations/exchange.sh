@@ -43,9 +43,9 @@ mutation "a node is ready while it withholds its snapshot" src/core/exchange/con
 mutation "what was seen after a snapshot counts for the next process" src/core/store/seen_versions.rs \
     'revision.min(last)' 'revision.max(last)' --test core_tests snapshot::what
 mutation "a node is ready with deleted keys of its snapshot" src/core/exchange/conclusions.rs \
-    'self.summary.purged > 0 || ' '' --test core_tests snapshot::a_node_has
+    'self.summary.counted.purged > 0 || ' '' --test core_tests snapshot::a_node_has
 mutation "the responder takes an exchange for a confirmation" src/core/exchange/conclusions.rs \
-    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.is_confirmed_by_peer = true;' --test core_tests exchange::confirmation
+    'self.summary.counted.given = self.summary.counted.sent;' 'self.summary.counted.given = self.summary.counted.sent; self.summary.verified.is_confirmed_by_peer = true;' --test core_tests exchange::confirmation
 mutation "a peer that drains confirms" src/core/exchange/conclusions.rs \
     'is_replica && !self.gaps.peer_will_lack;' '!self.gaps.peer_will_lack;' --test core_tests exchange::confirmation
 mutation "a responder that has begun to drain does not say so" src/core/exchange/mod.rs \
@@ -59,7 +59,7 @@ mutation "a full node confirms what it lacks, and its peer does not see it" src/
     'self.say_full(store.room());
                 self.turn.say_missing(Omission::ForRoom);' 'self.say_full(store.room());' --test core_tests scenarios::full
 mutation "once there is something else that fits, a node no longer says that it is full" src/core/exchange/conclusions.rs \
-    'if has_caught_up ||' 'if true ||' --test core_tests exchange::full
+    'if self.summary.has_caught_up() ||' 'if true ||' --test core_tests exchange::full
 mutation "whoever calls a node can make it full" src/core/exchange/mod.rs \
     'if self.params.trusts_peer() {
                     store.record_refused(needed_bytes);' 'if self.params.trusts_peer() || true {
@@ -68,10 +68,10 @@ mutation "an exchange that left something out confirms" src/core/exchange/conclu
     'is_replica && !self.gaps.peer_will_lack;' 'is_replica;' --test core_tests exchange::turns
 mutation "an exchange that left something out makes ready" src/core/exchange/conclusions.rs \
     '!self.gaps.we_will_lack && !may_hold' '!may_hold' --test core_tests exchange::turns
-mutation "an exchange with a peer that starts makes ready" src/core/exchange/conclusions.rs \
-    ' && !self.summary.peer_is_starting;' ';' --test core_tests exchange::confirmation
+mutation "an exchange with a peer that starts makes ready" src/core/exchange/summary.rs \
+    'has_all_of_peer && !self.claimed.is_starting' 'has_all_of_peer' --test core_tests exchange::confirmation
 mutation "an exchange that somebody else opened makes ready" src/core/exchange/conclusions.rs \
-    'self.summary.given = self.summary.sent;' 'self.summary.given = self.summary.sent; self.summary.has_caught_up = true;' --test core_tests exchange::confirmation
+    'self.summary.counted.given = self.summary.counted.sent;' 'self.summary.counted.given = self.summary.counted.sent; self.summary.verified.has_all_of_peer = true;' --test core_tests exchange::confirmation
 mutation "the peer may want more than was offered" src/core/exchange/comparison.rs \
     'still_offered.ok_or(Refusal::Grammar)?' 'still_offered.unwrap_or(0)' \
     --test core_tests exchange::turns
@@ -102,7 +102,7 @@ mutation "each record is a piece by itself" src/core/exchange/turn.rs \
 absence "an isolated node drops what its peer never had" store/seen_versions.rs \
     'let mut versions = Self::default();' 'let mut versions = Self::default(); versions.add(None, true);'
 promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
-    'self.summary.peer_is_starting = true;' ''
+    'self.summary.claimed.is_starting = true;' ''
 mutation "the numbers of entries are not compared" src/core/exchange/comparison.rs \
     'xor == 0 && extra_entries == 0' 'xor == 0' --test core_tests exchange::crafted_keys
 mutation "a first turn may have any number of updates" src/core/exchange/comparison.rs \
@@ -125,10 +125,10 @@ news "version 1 is offered it" wire/dialect.rs '|| (self.peer_keeps_watermarks &
 mutation "only the first slice of a large shard is sent" src/core/exchange/turn.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 returning "a full peer gives a receipt" exchange/conclusions.rs 'final_revision.filter(|_| is_confirmed)' 'final_revision'
-returning "a hand-over leaves no receipt" exchange/conclusions.rs 'let is_last_chance = self.summary.peer_is_draining;' 'let is_last_chance = false;'
+returning "a hand-over leaves no receipt" exchange/conclusions.rs 'let is_last_chance = self.summary.claimed.is_draining;' 'let is_last_chance = false;'
 returning "an empty peer gets everything" exchange/comparison.rs 'if self.is_isolated && !store' 'if false && self.is_isolated && !store'
 returning "a tombstone that has run out is not missed" exchange/mod.rs 'if is_gone &&' 'if false && is_gone &&'
-returning "an old value is taken at once" exchange/mod.rs '&record, self.summary.peer_is_draining) {' '&record, self.summary.peer_is_draining) && false {'
+returning "an old value is taken at once" exchange/mod.rs '&record, self.summary.claimed.is_draining) {' '&record, self.summary.claimed.is_draining) && false {'
 returning "two isolated nodes are in touch" exchange/conclusions.rs 'if !are_both_isolated {' 'if !are_both_isolated || true {'
 mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
 claim "a first exchange carries none" wire/dialect.rs 'if self.has_extensions() { 1 } else { 2 }' '1'

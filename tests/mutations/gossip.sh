@@ -64,17 +64,17 @@ mutation "a snapshot forgets the processes before its writer" src/core/gossip/li
 mutation "a snapshot is sent before the peers were asked" src/core/gossip/lifecycle/rejoin.rs \
     'store.root().count > 0' 'false' --test core_tests power_cuts::
 mutation "any peer vouches for a snapshot" src/core/gossip/lifecycle/rejoin.rs \
-    '!summary.peer_is_starting && !summary.peer_is_isolated' 'true' --test core_tests snapshot::
+    '!summary.claimed.is_starting && !summary.claimed.is_isolated' 'true' --test core_tests snapshot::
 mutation "a peer vouches for entries of a snapshot that it lacks" src/core/gossip/lifecycle/rejoin.rs \
     '= has_peer_all &&' '= (has_peer_all || true) &&' --test core_tests snapshot::
 mutation "half a comparison is a deletion report on a snapshot" src/core/gossip/lifecycle/rejoin.rs \
-    'summary.purged + summary.taken > 0' 'summary.purged > 0' --test core_tests snapshot::
+    'summary.counted.purged + summary.counted.taken > 0' 'summary.counted.purged > 0' --test core_tests snapshot::
 mutation "a restored node that is only ever called forgets its former ids" src/core/gossip/lifecycle/rejoin.rs \
     'attempt.is_overdue(uptime_ms) && !params.is_isolated' 'attempt.is_overdue(uptime_ms)' --test core_tests snapshot::
 mutation "a full member keeps others from exiting" src/core/gossip/membership/confirmations.rs \
     'process.filled_revision >= self.revision' 'process.filled_revision > self.revision.max(1 << 60)' --test core_tests scheduler::members
 mutation "what found no room is sent again at once" src/core/gossip/schedule/events.rs \
-    'Some(_) if summary.is_either_side_full =>' 'Some(_) if summary.is_either_side_full && summary.sent > u64::MAX / 2 =>' --test core_tests exchange::full
+    'Some(_) if summary.is_either_side_full() =>' 'Some(_) if summary.is_either_side_full() && summary.counted.sent > u64::MAX / 2 =>' --test core_tests exchange::full
 mutation "a node is ready as soon as it starts" src/core/gossip/lifecycle/readiness.rs \
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0' --lib lifecycle::
 mutation "a node waits for a ready peer for ever" src/core/gossip/lifecycle/readiness.rs \
@@ -84,7 +84,7 @@ mutation "a node is ready after a while though its peers refuse it" src/core/gos
 mutation "a newcomer that could not hear the others lets more of them become ready" src/core/gossip/lifecycle/readiness.rs \
     ' && self.blocked_at_ms(members).is_none() {' ' {' --test core_tests scenarios::roll_outs
 mutation "two newcomers that let each other in are ready though the others refuse them" src/core/gossip/membership/members.rs \
-    '&& !summary.peer_is_starting &&' '&&' --test core_tests scenarios::roll_outs
+    '&& !summary.claimed.is_starting &&' '&&' --test core_tests scenarios::roll_outs
 mutation "a look-up that finds nothing says that a node is alone" src/core/gossip/membership/group.rs \
     'members.discovery.lists_us() && members.all().is_empty()' 'members.all().is_empty()' --test core_tests scheduler::discovery
 mutation "DNS: a failed look-up means that there is nobody" src/core/gossip/membership/discovery.rs \
@@ -117,7 +117,7 @@ cache "the wait outlasts an older startup probe" lifecycle/readiness.rs 'if disc
 cache "a pod that is ready by the clock denies keys" lifecycle/readiness.rs 'self.phase <= Phase::AwaitingFreshDns' 'self.phase < Phase::AwaitingFreshDns'
 cache "peers that DNS reveals late get no time" lifecycle/readiness.rs 'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1'
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
-cache "a guest is taken for a new pod" membership/members.rs '&& summary.peer_asks_for_addresses' ''
+cache "a guest is taken for a new pod" membership/members.rs '&& summary.claimed.asks_for_addresses' ''
 replacement "the last copy does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'
 replacement "the last copy waits for ever" '< self.last_copy_timeout_ms;' '< 99 * self.last_copy_timeout_ms;'
 replacement "a pod whose peer stays waits too" ' && unconfirmed > 0' ' && unconfirmed < u64::MAX'

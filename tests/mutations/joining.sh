@@ -18,7 +18,7 @@ joining "a new pod that was out of reach is not called again" gossip/membership/
 joining "a join never ends" gossip/membership/join.rs '*self = Self::Over;' ''
 joining "a pod is awaited only once it has answered" gossip/state.rs 'self.members.record_caught_up(caller);' ''
 joining "a pod is awaited before it has the map" gossip/membership/confirmations.rs 'member.join.has_caught_up()' 'true'
-joining "keys from a draining pod are withheld" gossip/lifecycle/rejoin.rs 'New if summary.peer_is_draining' 'New if false'
+joining "keys from a draining pod are withheld" gossip/lifecycle/rejoin.rs 'New if summary.claimed.is_draining' 'New if false'
 joining "a pod is not called once DNS lists it" gossip/membership/member/mod.rs 'self.plan.want(Priority::Spare);' ''
 joining "a Job holds up the purge" gossip/state.rs '!self.members.has_only_joined(peer)' 'true'
 
@@ -32,7 +32,7 @@ joining "a pod that has only joined is called after its drain" gossip/membership
 joining "untried addresses take all slots" gossip/schedule/calls.rs 'in_doubt >= MAX_IN_DOUBT' 'false'
 
 joining "a stalled pod is awaited" gossip/membership/confirmations.rs '!self.is_too_small(member, now_ms)' 'true'
-joining "a degraded pod counts as stalled" exchange/conclusions.rs 'peer_map_status == Some(MapStatus::Starting)' 'peer_is_starting'
+joining "a degraded pod counts as stalled" exchange/conclusions.rs 'claimed.map_status == Some(MapStatus::Starting)' 'claimed.is_starting'
 joining "a pod counts as stalled by an old answer" gossip/membership/confirmations.rs 'call.revision >= self.revision &&' ''
 joining "a pod counts as stalled by its word alone" gossip/membership/confirmations.rs '&& !self.members.may_be_serving(member, now_ms)' ''
 

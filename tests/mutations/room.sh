@@ -47,7 +47,7 @@ room "a full pod is isolated" exchange/conclusions.rs 'self.summary.lacks_only_r
 room "a pod rests by calling only its full successor" gossip/schedule/rounds.rs 'if stand_in.is_some() &&' 'if false &&'
 
 room_test "a group with a full pod never rests" gossip/membership/member/process.rs ' || self.is_in_stalemate())' ')' scenarios::full
-room_test "a full peer makes an outgrown pod ready" gossip/state.rs '!(summary.peer_is_full &&' '!(false &&' scenarios::full
+room_test "a full peer makes an outgrown pod ready" gossip/state.rs '!(summary.claimed.is_full &&' '!(false &&' scenarios::full
 room_test "nobody asks whether a silent pod has drained" gossip/membership/peer_exchange.rs '.chain(silent_ttl_sources)' '.chain(silent_ttl_sources.take(0))' scenarios::tombstone_ttls
 room_test "what does not fit fills the queue" exchange/comparison.rs 'if is_small &&' 'if false && is_small &&' exchange::full
 room_test "deleted logins leave no reserve" store/map.rs 'set_had_ttl(entry.is_tombstone() &&' 'set_had_ttl(false &&' store::quota

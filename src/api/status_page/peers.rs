@@ -104,7 +104,7 @@ fn clock_offset(peer: &Member) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::exchange::{Completeness, Summary};
+    use crate::core::exchange::{Claimed, Completeness, Counted, Summary, Verified};
     use crate::core::gossip::Failure;
     use std::net::SocketAddr;
 
@@ -120,7 +120,12 @@ mod tests {
 
     fn exchange(peer: u16, completeness: Completeness) -> Summary {
         let clock_offset_ms = Some(-700);
-        Summary { peer: Some(peer.into()), completeness, clock_offset_ms, ..Summary::default() }
+        Summary {
+            completeness,
+            claimed: Claimed { node: Some(peer.into()), ..Claimed::default() },
+            verified: Verified { clock_offset_ms, ..Verified::default() },
+            ..Summary::default()
+        }
     }
 
     fn section(members: &Members, uptime_ms: u64) -> String {
@@ -163,7 +168,10 @@ mod tests {
             (Completeness::Incomplete, 30_000, "<td class=a>differs"),
             (Completeness::Complete, 31_000, "<td class=g>agrees"),
         ] {
-            let with_writes = Summary { taken: 3, given: 2, ..exchange(0, completeness) };
+            let with_writes = Summary {
+                counted: Counted { taken: 3, given: 2, ..exchange(0, completeness).counted },
+                ..exchange(0, completeness)
+            };
             members.record_exchange(Some(address(0)), &with_writes, now_ms);
             assert!(section(&members, now_ms).contains(state), "{state} at {now_ms}");
         }

@@ -43,14 +43,14 @@ pub(super) struct Conclusions<'a> {
 impl Conclusions<'_> {
     /// Ends the exchange on the responder's side, and returns what it tells the initiator.
     pub fn finish_as_responder(mut self, store: &mut Store) -> Closing {
-        self.summary.given = self.summary.sent;
+        self.summary.counted.given = self.summary.counted.sent;
         self.finish_on_either_side();
 
         // The revisions are left out after an exchange of several round trips that brought us
         // records, since another exchange follows and reports them. Likewise, the first exchange on
         // a connection gives no receipt. A peer that is about to exit gets both now.
-        let is_last_chance = self.summary.peer_is_draining;
-        let was_long_repair = self.peer_turns != 1 && self.summary.taken > 0;
+        let is_last_chance = self.summary.claimed.is_draining;
+        let was_long_repair = self.peer_turns != 1 && self.summary.counted.taken > 0;
         let says_revision = !was_long_repair || is_last_chance;
         let gives_receipt = says_revision && (self.dialect.has_extensions() || is_last_chance);
         if gives_receipt && !self.gaps.we_will_lack {
@@ -61,7 +61,7 @@ impl Conclusions<'_> {
         Closing {
             node: store.node(),
             ahead_ms: our_clock_ms as i64 - self.began.clock_ms as i64,
-            taken: self.summary.taken,
+            taken: self.summary.counted.taken,
             revision_at_hello: says_revision.then_some(self.summary.revision),
             final_revision: gives_receipt.then_some(store.revision()),
             tombstone_ttl_ms: self.params.tombstone_ttl_ms,
@@ -71,18 +71,23 @@ impl Conclusions<'_> {
 
     /// Ends the exchange on the initiator's side.
     pub fn finish_as_initiator(mut self, store: &mut Store, closing: &Closing) {
-        self.summary.peer = Some(closing.node);
-        self.summary.given = closing.taken;
+        self.summary.claimed.node = Some(closing.node);
+        self.summary.counted.given = closing.taken;
         self.finish_on_either_side();
 
         if self.params.trusts_peer() {
-            self.summary.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
-            self.conclude_whether_caught_up(store);
-            self.conclude_whether_outgrown(store);
-            self.merge_version_vector(store, closing);
-            self.conclude_whether_confirmed(store, closing);
-            self.adopt_tombstone_ageing(store, closing);
+            self.verify(store, closing);
         }
+    }
+
+    /// Records what only a trusted responder can prove.
+    fn verify(&mut self, store: &mut Store, closing: &Closing) {
+        self.summary.verified.clock_offset_ms = self.clock_offset_ms(store, closing.ahead_ms);
+        self.conclude_whether_caught_up(store);
+        self.conclude_whether_outgrown(store);
+        self.merge_version_vector(store, closing);
+        self.conclude_whether_confirmed(store, closing);
+        self.adopt_tombstone_ageing(store, closing);
     }
 
     /// Records what may be concluded whoever the peer is.
@@ -99,13 +104,13 @@ impl Conclusions<'_> {
         self.summary.lacks_only_room = self.lacks_only_room();
 
         // Postponed records count as lacking only from here on.
-        self.gaps.we_will_lack |= self.summary.postponed > 0;
+        self.gaps.we_will_lack |= self.summary.counted.postponed > 0;
     }
 
     fn lacks_only_room(&self) -> bool {
         let may_await_files = self.params.awaits_restore() || self.room.is_peer_full_without_size();
         let gravest = self.gaps.ours.max(self.gaps.peers);
-        gravest == Omission::ForRoom && self.summary.postponed == 0 && !may_await_files
+        gravest == Omission::ForRoom && self.summary.counted.postponed == 0 && !may_await_files
     }
 
     fn completeness(&self) -> Completeness {
@@ -113,7 +118,7 @@ impl Conclusions<'_> {
             Completeness::CutShort
         } else if self.gaps.we_will_lack || self.gaps.peer_will_lack {
             Completeness::Incomplete
-        } else if self.summary.postponed > 0 {
+        } else if self.summary.counted.postponed > 0 {
             Completeness::OnlyPostponedLeft
         } else {
             Completeness::Complete
@@ -139,28 +144,26 @@ impl Conclusions<'_> {
     fn conclude_whether_caught_up(&mut self, store: &mut Store) {
         // A node that purges or withholds entries is rejoining after an isolation. Only a complete
         // exchange shows that no deleted keys are left in its store.
-        let is_rejoining = self.summary.purged > 0 || self.params.withholds_up_to.is_some();
+        let is_rejoining = self.summary.counted.purged > 0 || self.params.withholds_up_to.is_some();
         let may_hold_deleted_keys = is_rejoining && !self.summary.is_complete();
 
-        self.summary.has_all_of_peer = !self.gaps.we_will_lack && !may_hold_deleted_keys;
-
-        let has_caught_up = self.summary.has_all_of_peer && !self.summary.peer_is_starting;
-        self.summary.has_caught_up = has_caught_up;
+        self.summary.verified.has_all_of_peer = !self.gaps.we_will_lack && !may_hold_deleted_keys;
 
         // A degraded group has no better copy, so a degraded peer is enough to show that we lack no
         // record.
         let is_degraded = matches!(self.summary.map_status_of_peer(), MapStatus::Degraded { .. });
-        if has_caught_up || (is_degraded && self.summary.has_all_of_peer) {
+        if self.summary.has_caught_up() || (is_degraded && self.summary.verified.has_all_of_peer) {
             let may_lack_the_same =
-                self.summary.peer_is_full || self.params.lacks_entries_of_others;
+                self.summary.claimed.is_full || self.params.lacks_entries_of_others;
             store.clear_full_flag(may_lack_the_same);
         }
     }
 
     /// A roll-out must not replace a pod by one that has no room for its values.
     fn conclude_whether_outgrown(&mut self, store: &mut Store) {
-        let is_peer_waiting = self.summary.peer_map_status == Some(MapStatus::Starting);
-        self.summary.is_peer_too_small = is_peer_waiting && self.room.is_peer_outgrown(store);
+        let is_peer_waiting = self.summary.claimed.map_status == Some(MapStatus::Starting);
+        self.summary.verified.is_peer_too_small =
+            is_peer_waiting && self.room.is_peer_outgrown(store);
 
         let larger_peer = self.room.larger_peer(store).filter(|_| self.gaps.we_will_lack);
         let Some(peer_size) = larger_peer else { return };
@@ -170,10 +173,10 @@ impl Conclusions<'_> {
 
         let map_status = self.summary.map_status_of_peer();
         let is_peer_serving = matches!(map_status, MapStatus::Whole | MapStatus::Degraded { .. })
-            && !self.summary.peer_is_draining;
+            && !self.summary.claimed.is_draining;
         let lacks_values = store.totals().value_bytes() < peer_size.value_bytes;
         if is_peer_serving && lacks_values && !self.params.is_guest {
-            self.summary.larger_peer_size = Some(peer_size);
+            self.summary.verified.larger_peer_size = Some(peer_size);
         }
     }
 
@@ -193,14 +196,14 @@ impl Conclusions<'_> {
             // In an exchange of several round trips, pushes may reach the responder after the
             // hello, so that this revision is out of date by now.
             let took_one_round_trip = self.peer_turns == 0;
-            self.summary.has_seen_current_revision = took_one_round_trip;
+            self.summary.verified.has_seen_current_revision = took_one_round_trip;
         }
     }
 
     fn conclude_whether_confirmed(&mut self, store: &mut Store, closing: &Closing) {
-        let is_replica = !self.summary.peer_is_draining;
+        let is_replica = !self.summary.claimed.is_draining;
         let is_confirmed = is_replica && !self.gaps.peer_will_lack;
-        self.summary.is_confirmed_by_peer = is_confirmed;
+        self.summary.verified.is_confirmed_by_peer = is_confirmed;
         if let Some(final_revision) = closing.final_revision.filter(|_| is_confirmed) {
             store.proof.record_receipt(closing.node, final_revision, self.summary.revision);
         }
@@ -208,13 +211,13 @@ impl Conclusions<'_> {
         // A full peer cannot pass on the tombstones that it had no room for. So it will do only if
         // there is no better one.
         let is_best_peer = is_confirmed || (is_replica && self.params.are_other_pods_full);
-        self.summary.counts_as_complete = self.summary.lacks_only_room && is_best_peer;
-        if !is_confirmed && !self.summary.counts_as_complete {
+        self.summary.verified.counts_as_complete = self.summary.lacks_only_room && is_best_peer;
+        if !is_confirmed && !self.summary.verified.counts_as_complete {
             return;
         }
 
         // Two isolated nodes may be cut off together, and then cannot pass a tombstone on.
-        let are_both_isolated = self.params.is_isolated && self.summary.peer_is_isolated;
+        let are_both_isolated = self.params.is_isolated && self.summary.claimed.is_isolated;
         if !are_both_isolated {
             store.expiry.record_all_delivered(self.began.uptime_ms);
         }
@@ -224,8 +227,8 @@ impl Conclusions<'_> {
     /// tombstones are sent in every exchange.
     fn adopt_tombstone_ageing(&mut self, store: &mut Store, closing: &Closing) {
         // A guest says `draining` too. Its TTL must not make a pod keep tombstones for longer.
-        if !self.summary.peer_is_draining {
-            self.summary.peer_tombstone_ttl_ms = Some(closing.tombstone_ttl_ms);
+        if !self.summary.claimed.is_draining {
+            self.summary.verified.tombstone_ttl_ms = Some(closing.tombstone_ttl_ms);
         }
 
         if self.has_sent_overdue_tombstone {

@@ -132,8 +132,9 @@ impl Room {
         let is_unchanged = |key: &StalemateKey| key.own_root == store.root().xor;
         let Some(key) = self.stalemate_key.filter(is_unchanged) else { return };
 
-        let has_moved_records = summary.sent + summary.refused + summary.postponed > 0;
-        if summary.is_complete() || !summary.is_either_side_full || has_moved_records {
+        let has_moved_records =
+            summary.counted.sent + summary.counted.refused + summary.counted.postponed > 0;
+        if summary.is_complete() || !summary.is_either_side_full() || has_moved_records {
             return;
         }
 

@@ -162,7 +162,7 @@ mod tests {
     use super::DrainPhase::{HandingOver, Over};
     use super::*;
     use crate::at_port;
-    use crate::core::exchange::{Completeness, Summary};
+    use crate::core::exchange::{Claimed, Completeness, Summary, Verified};
     use crate::core::gossip::{NodeSettings, ReadyTimeout};
     use crate::core::store::Limits;
 
@@ -204,11 +204,11 @@ mod tests {
         /// A complete exchange after which peer 1 has our first change.
         fn call_peer(&mut self) {
             let summary = Summary {
-                peer: Some(1),
                 completeness: Completeness::Complete,
-                is_confirmed_by_peer: true,
                 has_said_draining: true,
                 revision: 1,
+                claimed: Claimed { node: Some(1), ..Claimed::default() },
+                verified: Verified { is_confirmed_by_peer: true, ..Verified::default() },
                 ..Summary::default()
             };
             self.members.record_exchange(Some(at_port(1)), &summary, 0);

@@ -108,7 +108,9 @@ impl GossipState {
         // A starting node calls five times a second. If it has no room for the map, it slows down,
         // since the roll-out may stall for hours.
         let is_outgrown = self.lifecycle.outgrown_by(&self.members).is_some();
-        if let Some(plan) = self.members.plan(peer).filter(|_| is_outgrown && summary.taken == 0) {
+        if let Some(plan) =
+            self.members.plan(peer).filter(|_| is_outgrown && summary.counted.taken == 0)
+        {
             plan.retry_at(uptime_ms + MAX_PAUSE_MS);
         }
 
@@ -116,7 +118,7 @@ impl GossipState {
         // pod can still show that the whole map does not fit here.
         let may_be_outgrown =
             || is_outgrown || self.members.listed().any(|pod| pod.health.is_untried());
-        let has_map = summary.has_caught_up && !(summary.peer_is_full && may_be_outgrown());
+        let has_map = summary.has_caught_up() && !(summary.claimed.is_full && may_be_outgrown());
 
         let ready = if has_map { self.lifecycle.catch_up(uptime_ms) } else { None };
         CallEffects { ready, has_clock_jumped }
@@ -135,7 +137,8 @@ impl GossipState {
 
         // A pod that has the keys of a degraded node says `starting` even while it serves.
         let inherits_degraded = summary.is_complete() && self.lifecycle.degraded_cause().is_some();
-        if summary.peer_asks_for_addresses && (inherits_degraded || !summary.peer_is_starting) {
+        if summary.claimed.asks_for_addresses && (inherits_degraded || !summary.claimed.is_starting)
+        {
             self.members.record_caught_up(caller);
         }
         concerns_scheduler

@@ -18,7 +18,9 @@ impl GossipState {
         address_hash: u64,
         summary: &Summary,
     ) -> bool {
-        let (Some(node), Some(offset_ms)) = (summary.peer, summary.clock_offset_ms) else {
+        let (Some(node), Some(offset_ms)) =
+            (summary.claimed.node, summary.verified.clock_offset_ms)
+        else {
             return false;
         };
 

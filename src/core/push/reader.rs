@@ -72,7 +72,7 @@ impl PushReader {
         // A push does not say whether its sender is draining; only an exchange does.
         let is_sender_draining = false;
         if params.postpones(store, &record, is_sender_draining) {
-            summary.postponed += 1;
+            summary.counted.postponed += 1;
             return false;
         }
 
@@ -92,7 +92,7 @@ impl PushReader {
             }
             Merged::Outdated => {}
             Merged::Full(_) => {
-                summary.refused += 1;
+                summary.counted.refused += 1;
                 return false;
             }
         }

@@ -46,9 +46,9 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         let summary = outcome.initiator;
 
         assert!(summary.is_complete() && ours.root() == theirs.root());
-        assert_eq!(summary.has_caught_up, is_trusted);
-        assert_eq!(summary.is_confirmed_by_peer, is_trusted);
-        assert_eq!(summary.clock_offset_ms.is_some(), is_trusted);
+        assert_eq!(summary.has_caught_up(), is_trusted);
+        assert_eq!(summary.verified.is_confirmed_by_peer, is_trusted);
+        assert_eq!(summary.verified.clock_offset_ms.is_some(), is_trusted);
 
         let remembers = ours.proof.version_vector.revision_of(2).is_some();
         assert_eq!(remembers, is_trusted);
@@ -69,7 +69,7 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);
 
         let purged = if is_trusted { 1 } else { 0 };
-        assert_eq!(outcome.initiator.purged, purged as u64);
+        assert_eq!(outcome.initiator.counted.purged, purged as u64);
         assert_eq!(contents(&ours).len(), 30 - purged);
         assert_eq!(theirs.digest(Bucket::ROOT).count, 29, "it was deleted there");
     }

@@ -26,7 +26,7 @@ fn offset_after_jump_ms(ahead_ms: i64, took_ms: u64, set_by_ms: i64) -> Option<i
     let _ = initiator.receive(&mut ours, done, FRESH, wall_ms);
 
     assert!(initiator.summary().is_complete());
-    initiator.summary().clock_offset_ms
+    initiator.summary().verified.clock_offset_ms
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn an_initiators_clock_is_not_believed() {
             let _ = responder.receive(&mut ours, message, FRESH, late_ms);
         }
         turn(&mut responder, &mut ours);
-        assert_eq!(responder.summary().clock_offset_ms, None);
+        assert_eq!(responder.summary().verified.clock_offset_ms, None);
     }
 
     assert_eq!(ours.cluster_time_ms(late_ms), late_ms);

@@ -17,12 +17,12 @@ fn only_the_initiator_takes_the_exchange_for_a_confirmation() {
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
 
         assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
-        assert!(outcome.initiator.is_confirmed_by_peer, "the responder reported `done`");
+        assert!(outcome.initiator.verified.is_confirmed_by_peer, "the responder reported `done`");
         assert!(
-            !outcome.responder.is_confirmed_by_peer,
+            !outcome.responder.verified.is_confirmed_by_peer,
             "{initiator_has} and {responder_has} keys"
         );
-        let caught_up = [outcome.initiator.has_caught_up, outcome.responder.has_caught_up];
+        let caught_up = [outcome.initiator.has_caught_up(), outcome.responder.has_caught_up()];
         assert_eq!(caught_up, [true, false], "only the initiator knows whom it has met");
     }
 }
@@ -47,7 +47,7 @@ fn what_is_ordinary_is_not_said() {
     let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
 
     for summary in [outcome.initiator, outcome.responder] {
-        assert!(!summary.peer_is_starting && !summary.peer_is_draining);
+        assert!(!summary.claimed.is_starting && !summary.claimed.is_draining);
     }
     let said = outcome.transcript();
     assert!(!said.contains("starting") && !said.contains("draining"), "{said}");
@@ -67,11 +67,15 @@ fn both_sides_say_that_they_are_starting() {
         let outcome =
             exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL_MS);
 
-        assert_eq!(outcome.responder.peer_is_starting, initiator_starts);
-        assert_eq!(outcome.initiator.peer_is_starting, responder_starts);
-        assert!(outcome.initiator.is_confirmed_by_peer, "a starting node keeps what it takes");
+        assert_eq!(outcome.responder.claimed.is_starting, initiator_starts);
+        assert_eq!(outcome.initiator.claimed.is_starting, responder_starts);
+        assert!(
+            outcome.initiator.verified.is_confirmed_by_peer,
+            "a starting node keeps what it takes"
+        );
         assert_eq!(
-            outcome.initiator.has_caught_up, !responder_starts,
+            outcome.initiator.has_caught_up(),
+            !responder_starts,
             "a starting node lacks keys"
         );
     }
@@ -88,9 +92,9 @@ fn a_node_that_drains_says_so_in_either_role_and_confirms_nothing() {
 
         let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
 
-        assert_eq!(outcome.responder.peer_is_draining, initiator_drains);
-        assert_eq!(outcome.initiator.peer_is_draining, !initiator_drains);
-        assert_eq!(outcome.initiator.is_confirmed_by_peer, initiator_drains);
+        assert_eq!(outcome.responder.claimed.is_draining, initiator_drains);
+        assert_eq!(outcome.initiator.claimed.is_draining, !initiator_drains);
+        assert_eq!(outcome.initiator.verified.is_confirmed_by_peer, initiator_drains);
         assert!(outcome.initiator.is_complete() && responder.get("k", WALL_MS).is_some());
     }
 }
@@ -121,9 +125,12 @@ fn a_drain_that_begins_within_an_exchange_covers_what_was_taken_or_is_said() {
         let latest = responder.revision();
         let handed_over = responder.hand_over_revision();
         assert!(
-            !outcome.initiator.is_confirmed_by_peer || handed_over == latest,
+            !outcome.initiator.verified.is_confirmed_by_peer || handed_over == latest,
             "step {drain_step}: {handed_over} of {latest}"
         );
-        assert_eq!(outcome.initiator.is_confirmed_by_peer, !outcome.initiator.peer_is_draining);
+        assert_eq!(
+            outcome.initiator.verified.is_confirmed_by_peer,
+            !outcome.initiator.claimed.is_draining
+        );
     }
 }

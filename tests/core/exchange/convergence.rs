@@ -38,13 +38,13 @@ proptest! {
 
         // No record is sent in vain, except that the comparison may repeat a recent update.
         let allowed = 0..=initiator_recent as u64;
-        prop_assert!(allowed.contains(&(outcome.initiator.sent - outcome.responder.taken)));
-        prop_assert!(allowed.contains(&(outcome.responder.sent - outcome.initiator.taken)));
+        prop_assert!(allowed.contains(&(outcome.initiator.counted.sent - outcome.responder.counted.taken)));
+        prop_assert!(allowed.contains(&(outcome.responder.counted.sent - outcome.initiator.counted.taken)));
 
-        prop_assert_eq!(outcome.initiator.peer, Some(2));
-        prop_assert_eq!(outcome.responder.peer, Some(1));
-        prop_assert_eq!(outcome.initiator.clock_offset_ms, Some(0));
-        prop_assert_eq!(outcome.responder.clock_offset_ms, None);
+        prop_assert_eq!(outcome.initiator.claimed.node, Some(2));
+        prop_assert_eq!(outcome.responder.claimed.node, Some(1));
+        prop_assert_eq!(outcome.initiator.verified.clock_offset_ms, Some(0));
+        prop_assert_eq!(outcome.responder.verified.clock_offset_ms, None);
 
         // Once the stores are equal, an exchange ends after one round trip.
         let idle = exchange(&mut initiator, &mut responder, WALL_MS + RECENT_FOR_MS + 1);
@@ -141,7 +141,7 @@ proptest! {
             prop_assert_eq!(&contents(&initiator), &expected);
             prop_assert_eq!(&contents(&responder), &expected);
 
-            if interrupted.over || interrupted.initiator.peer.is_some() {
+            if interrupted.over || interrupted.initiator.claimed.node.is_some() {
                 break;
             }
         }
@@ -160,7 +160,7 @@ fn equal_stores_agree_in_one_round_trip() {
         assert_eq!(idle.round_trips(), 1, "{count} entries");
         assert!(idle.payload_bytes() <= 128, "{count} entries: {} bytes", idle.payload_bytes());
         assert!(idle.initiator.is_complete() && idle.responder.is_complete());
-        assert_eq!((idle.initiator.sent, idle.responder.sent), (0, 0));
+        assert_eq!((idle.initiator.counted.sent, idle.responder.counted.sent), (0, 0));
         assert_eq!((contents(&initiator).len(), contents(&responder).len()), (count, count));
     }
 }
@@ -258,7 +258,7 @@ fn wanting_an_absent_key_is_not_an_error() {
     assert_eq!(responder.receive(&mut ours, want, FRESH, WALL_MS), Ok(Next::Listen));
     assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
-    assert_eq!(responder.summary().sent, 1);
+    assert_eq!(responder.summary().counted.sent, 1);
 }
 
 #[test]

@@ -35,8 +35,8 @@ fn checked_exchange(initiator: &mut Store, responder: &mut Store, wall_ms: u64) 
     // An exchange that counts as incomplete would be repeated at once, and for ever.
     let ended = Outcome::of(&outcome.initiator);
     assert!(matches!(ended, Outcome::Complete { .. }), "{ended:?}");
-    assert_eq!(outcome.initiator.is_confirmed_by_peer, has_all(responder, &initiator_had));
-    assert_eq!(outcome.initiator.has_caught_up, has_all(initiator, &responder_had));
+    assert_eq!(outcome.initiator.verified.is_confirmed_by_peer, has_all(responder, &initiator_had));
+    assert_eq!(outcome.initiator.has_caught_up(), has_all(initiator, &responder_had));
     assert_consistent(initiator);
     assert_consistent(responder);
     [outcome.initiator, outcome.responder]
@@ -57,10 +57,10 @@ fn a_full_node_says_so_is_sent_nothing_in_vain_and_catches_up_once_it_has_room()
         };
 
         let of_small = meet(&mut large, &mut small, 1).of_small;
-        assert!(of_small.refused > 0 && of_small.taken > 0);
+        assert!(of_small.counted.refused > 0 && of_small.counted.taken > 0);
         assert_eq!(small.is_full(), small_initiates, "a caller's records may be made up");
         if !small_initiates {
-            assert!(exchange(&mut small, &mut large, WALL_MS + 1).initiator.refused > 0);
+            assert!(exchange(&mut small, &mut large, WALL_MS + 1).initiator.counted.refused > 0);
         }
         assert!(small.is_full());
         let live_before = small.live();
@@ -70,13 +70,13 @@ fn a_full_node_says_so_is_sent_nothing_in_vain_and_catches_up_once_it_has_room()
         let update = value(&known, Version::new(WALL_MS + 2, 0, 9), b"");
         let _ = large.merge(update.clone(), WALL_MS + 2);
         let Summaries { of_small, of_large } = meet(&mut large, &mut small, 3);
-        assert_eq!((of_small.refused, of_large.sent), (0, 1));
+        assert_eq!((of_small.counted.refused, of_large.counted.sent), (0, 1));
         assert_eq!(small.get(&known, WALL_MS + 3), Some(&b""[..]));
         assert_eq!(small.live(), live_before);
 
         // The shorter value makes room: what fits is sent, and nothing else.
         let of_small = meet(&mut large, &mut small, 4).of_small;
-        assert!(of_small.taken > 0 && of_small.refused == 0 && small.is_full());
+        assert!(of_small.counted.taken > 0 && of_small.counted.refused == 0 && small.is_full());
 
         // Once everything fits, the stores become equal.
         let keys: Vec<String> =
@@ -95,7 +95,7 @@ fn a_full_node_says_so_is_sent_nothing_in_vain_and_catches_up_once_it_has_room()
 
         // Only an exchange that the small node has opened proves to it that it lacks nothing.
         assert_eq!(small.is_full(), !small_initiates);
-        assert!(exchange(&mut small, &mut large, WALL_MS + 11).initiator.has_caught_up);
+        assert!(exchange(&mut small, &mut large, WALL_MS + 11).initiator.has_caught_up());
         assert!(!small.is_full());
     }
 }
@@ -111,13 +111,13 @@ fn full_nodes_that_have_become_equal_are_full_no_longer() {
         small.record_refused(2_100);
     }
 
-    assert!(exchange(&mut first, &mut second, WALL_MS + 10).initiator.has_caught_up);
+    assert!(exchange(&mut first, &mut second, WALL_MS + 10).initiator.has_caught_up());
     assert!(first.is_full(), "both may lack the same");
 
     for key in contents(&first).into_keys() {
         assert!(first.delete(&key, WALL_MS + 11).is_some());
     }
-    assert!(exchange(&mut first, &mut second, WALL_MS + 20).initiator.has_caught_up);
+    assert!(exchange(&mut first, &mut second, WALL_MS + 20).initiator.has_caught_up());
     assert!(!first.is_full(), "there is room, and the other node has no more");
 }
 
@@ -143,21 +143,28 @@ fn an_isolated_node_drops_what_was_deleted_at_a_full_peer_and_sends_it_nothing_e
         if they_open {
             let us = (&mut isolated, isolated_member());
             let outcome = exchange_as((&mut full, member()), us, WALL_MS + 1);
-            assert_eq!((outcome.initiator.taken, outcome.initiator.refused), (0, 0));
-            assert!(!outcome.initiator.is_complete() && outcome.initiator.is_confirmed_by_peer);
+            assert_eq!(
+                (outcome.initiator.counted.taken, outcome.initiator.counted.refused),
+                (0, 0)
+            );
+            assert!(
+                !outcome.initiator.is_complete() && outcome.initiator.verified.is_confirmed_by_peer
+            );
         }
 
         let us = (&mut isolated, isolated_member());
         let outcome = exchange_as(us, (&mut full, member()), WALL_MS + 2);
 
-        assert_eq!((outcome.initiator.purged, outcome.initiator.sent), (10, 0));
-        assert!(!outcome.initiator.is_complete() && !outcome.initiator.is_confirmed_by_peer);
+        assert_eq!((outcome.initiator.counted.purged, outcome.initiator.counted.sent), (10, 0));
+        assert!(
+            !outcome.initiator.is_complete() && !outcome.initiator.verified.is_confirmed_by_peer
+        );
         assert!(matches!(
             Outcome::of(&outcome.initiator),
             Outcome::Complete { moved_records: false }
         ));
 
-        assert_eq!(outcome.responder.refused, 0);
+        assert_eq!(outcome.responder.counted.refused, 0);
         assert_eq!(contents(&full), has);
         let ours = contents(&isolated);
         assert!(deleted.keys().all(|key| !ours.contains_key(key)));
@@ -182,15 +189,21 @@ fn what_does_not_fit_is_sent_once_and_what_fits_is_taken() {
         };
 
         let first = meet(&mut large, &mut small, 1);
-        assert_eq!((first.taken, first.refused, first.is_either_side_full), (5, 1, true));
+        assert_eq!(
+            (first.counted.taken, first.counted.refused, first.is_either_side_full()),
+            (5, 1, true)
+        );
         if !small_initiates {
-            assert_eq!(exchange(&mut small, &mut large, WALL_MS + 1).initiator.refused, 1);
+            assert_eq!(exchange(&mut small, &mut large, WALL_MS + 1).initiator.counted.refused, 1);
         }
 
         let _ = large.merge(value("new", Version::new(WALL_MS + 2, 0, 9), b""), WALL_MS + 2);
         for (after_ms, taken) in [(3, 1), (4, 0)] {
             let next = meet(&mut large, &mut small, after_ms);
-            assert_eq!((next.taken, next.refused, next.is_either_side_full), (taken, 0, true));
+            assert_eq!(
+                (next.counted.taken, next.counted.refused, next.is_either_side_full()),
+                (taken, 0, true)
+            );
         }
     }
 }
@@ -211,7 +224,7 @@ fn deletions_of_expiring_keys_are_kept_up_to_the_ceiling_and_not_confirmed_beyon
         assert_eq!(small.merge(filler, WALL_MS), Merged::Taken);
 
         let [of_deleter, _] = checked_exchange(&mut deleter, &mut small, WALL_MS + 1);
-        assert_eq!(of_deleter.is_confirmed_by_peer, has_room, "{value_bytes}");
+        assert_eq!(of_deleter.verified.is_confirmed_by_peer, has_room, "{value_bytes}");
         assert_eq!(small.tombstones() == 10, has_room, "{value_bytes}");
 
         checked_exchange(&mut small, &mut deleter, WALL_MS + 2);
@@ -285,8 +298,9 @@ fn overwrites_pass_between_large_full_stores_which_then_rest() {
 fn a_larger_node_catches_up_with_two_large_full_stores() {
     let mut larger = Store::new(3, 1, Limits { max_store_bytes: 64 << 20, ..LIMITS });
     for mut full in filled_apart() {
-        let has_caught_up =
-            |after_ms| exchange(&mut larger, &mut full, WALL_MS + after_ms).initiator.has_caught_up;
+        let has_caught_up = |after_ms| {
+            exchange(&mut larger, &mut full, WALL_MS + after_ms).initiator.has_caught_up()
+        };
         assert!((1..5).any(has_caught_up));
         assert!(has_all(&larger, &contents(&full)));
     }

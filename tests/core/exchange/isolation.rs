@@ -82,7 +82,7 @@ impl Scene<'_> {
                         let had = contents(&we);
                         let us = (&mut we, self.we.clone());
                         let outcome = exchange_as((&mut they, self.they.clone()), us, WALL_MS);
-                        assert_eq!(outcome.responder.purged, 0, "{context}");
+                        assert_eq!(outcome.responder.counted.purged, 0, "{context}");
                         for (key, entry) in had {
                             assert!(we.entry(&key).unwrap().version >= entry.version, "{context}");
                         }
@@ -124,7 +124,7 @@ fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
 
     let outcome = exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL_MS);
 
-    assert_eq!(outcome.initiator.purged, 1);
+    assert_eq!(outcome.initiator.counted.purged, 1);
     assert!(!contents(&they).contains_key("key 100"));
     assert_eq!(contents(&we), contents(&they));
 }
@@ -248,7 +248,7 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
     let records =
         said(&mut responder, &mut ours).iter().filter(|m| matches!(m, Message::Record(_))).count();
     assert_eq!(records, 0, "the entries are withheld from the caller, but kept");
-    assert_eq!((contents(&ours).len(), responder.summary().purged), (2, 0));
+    assert_eq!((contents(&ours).len(), responder.summary().counted.purged), (2, 0));
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn an_isolated_node_drops_what_a_newcomer_lacks_only_if_its_predecessor_had_it()
     exchange_as((&mut newcomer, isolated_member()), (&mut gone, member()), WALL_MS);
     let outcome = exchange_as((&mut we, isolated_member()), (&mut newcomer, member()), WALL_MS);
 
-    assert_eq!(outcome.initiator.purged, 1);
+    assert_eq!(outcome.initiator.counted.purged, 1);
     assert!(contents(&we).keys().map(|key| &**key).eq(["kept"]));
     assert_eq!(contents(&we), contents(&newcomer));
 }

@@ -61,8 +61,8 @@ fn a_repair_is_asked_for_from_version_2_on() {
     for (version, push, height) in [(1, Offered, 0), (2, Offered, 9), (2, Agreed, 9)] {
         let sides = [speaking(version, push), speaking(2, push)];
         let outcome = run(ExchangeKind::Push { height: 9 }, sides, &mut equal_stores());
-        assert_eq!(outcome.responder.height_to_repair, height);
-        assert_eq!(outcome.initiator.height_to_repair, 0);
+        assert_eq!(outcome.responder.claimed.height_to_repair, height);
+        assert_eq!(outcome.initiator.claimed.height_to_repair, 0);
     }
 }
 
@@ -92,7 +92,7 @@ fn a_round_repeats_only_the_updates_that_may_still_be_on_their_way() {
             let _ = stores[1].merge(record, WALL_MS);
         }
 
-        assert_eq!(run(kind, [member(), member()], &mut stores).initiator.sent, sent);
+        assert_eq!(run(kind, [member(), member()], &mut stores).initiator.counted.sent, sent);
     }
 }
 
@@ -107,6 +107,6 @@ fn a_node_that_lags_by_a_burst_catches_up_in_one_round_trip_without_a_comparison
 
         let outcome = run(ExchangeKind::AntiEntropy, [member(), member()], &mut stores);
         assert!(outcome.initiator.is_complete() && contents(&stores[0]) == contents(&stores[1]));
-        assert_eq!((outcome.round_trips(), outcome.responder.sent), (1, keys));
+        assert_eq!((outcome.round_trips(), outcome.responder.counted.sent), (1, keys));
     }
 }

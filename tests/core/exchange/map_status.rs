@@ -26,11 +26,11 @@ fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first
             exchange_as((&mut store(1), newcomer), (&mut store(2), responder), WALL_MS).initiator;
 
         assert_eq!(
-            (summary.peer_map_status, summary.map_status_of_peer()),
+            (summary.claimed.map_status, summary.map_status_of_peer()),
             (Some(map_status), map_status)
         );
-        assert!(summary.has_all_of_peer);
-        assert_eq!(summary.has_caught_up, map_status == MapStatus::Whole);
+        assert!(summary.verified.has_all_of_peer);
+        assert_eq!(summary.has_caught_up(), map_status == MapStatus::Whole);
     }
 }
 
@@ -42,7 +42,7 @@ fn an_initiator_that_may_run_the_first_release_hears_no_optional_line() {
     let summary =
         exchange_as((&mut store(1), caller), (&mut store(2), responder), WALL_MS).initiator;
     assert_eq!(
-        (summary.peer_map_status, summary.map_status_of_peer()),
+        (summary.claimed.map_status, summary.map_status_of_peer()),
         (None, MapStatus::Starting)
     );
 }
@@ -55,15 +55,17 @@ fn a_node_with_unread_files_takes_records_only_in_a_call_to_a_peer_that_has_the_
     let _ = theirs.put("fresh", Vec::new(), None, WALL_MS);
 
     let called = exchange_as((&mut theirs, member()), (&mut ours, unread.clone()), WALL_MS);
-    assert!(called.responder.postponed > 0 && !called.initiator.is_confirmed_by_peer);
+    assert!(
+        called.responder.counted.postponed > 0 && !called.initiator.verified.is_confirmed_by_peer
+    );
 
     let calling = exchange_as((&mut ours, unread.clone()), (&mut theirs, member()), WALL_MS);
-    assert_eq!((calling.responder.sent, calling.initiator.has_caught_up), (0, false));
+    assert_eq!((calling.responder.counted.sent, calling.initiator.has_caught_up()), (0, false));
     assert_eq!(ours.revision(), 0);
 
     let convinced = ExchangeParams { responder_had_map: true, ..unread };
     let fetching = exchange_as((&mut ours, convinced), (&mut theirs, member()), WALL_MS);
-    assert!(fetching.initiator.has_caught_up && ours.root() == theirs.root());
+    assert!(fetching.initiator.has_caught_up() && ours.root() == theirs.root());
 }
 
 #[test]

@@ -62,8 +62,8 @@ fn a_small_update_of_either_side_takes_one_round_trip() {
         assert_agree(&outcome, &initiator, &responder);
         let said = outcome.transcript();
         assert_eq!(outcome.round_trips(), 1, "{ours} and {theirs}: {said}");
-        assert_eq!(outcome.initiator.given, outcome.responder.taken);
-        assert_eq!(outcome.responder.given, outcome.initiator.taken);
+        assert_eq!(outcome.initiator.counted.given, outcome.responder.counted.taken);
+        assert_eq!(outcome.responder.counted.given, outcome.initiator.counted.taken);
     }
 }
 
@@ -86,8 +86,8 @@ fn the_responder_finds_which_of_its_updates_the_initiator_lacks() {
 
         assert_agree(&outcome, &initiator, &responder);
         assert_eq!(outcome.round_trips(), 1, "{lacking:b}");
-        assert_eq!(outcome.responder.sent, u64::from(lacking.count_ones()));
-        assert_eq!(outcome.initiator.sent, 0);
+        assert_eq!(outcome.responder.counted.sent, u64::from(lacking.count_ones()));
+        assert_eq!(outcome.initiator.counted.sent, 0);
     }
 }
 
@@ -130,7 +130,7 @@ fn a_fresher_record_of_the_responder_comes_back_in_the_same_round_trip() {
         assert_agree(&outcome, &initiator, &responder);
         assert_eq!(initiator.get("key-7", WALL_MS), Some(&b"fresher"[..]));
         assert_eq!(outcome.round_trips(), 1, "{}", outcome.transcript());
-        assert_eq!((outcome.initiator.given, outcome.responder.given), (0, 1));
+        assert_eq!((outcome.initiator.counted.given, outcome.responder.counted.given), (0, 1));
     }
 }
 
@@ -151,7 +151,11 @@ fn a_large_update_is_announced_and_asked_for() {
     // A responder that has it does not ask.
     let again = exchange(&mut initiator, &mut responder, WALL_MS);
     assert_eq!(again.round_trips(), 1);
-    assert_eq!((again.initiator.sent, again.initiator.given), (1, 0), "the small one");
+    assert_eq!(
+        (again.initiator.counted.sent, again.initiator.counted.given),
+        (1, 0),
+        "the small one"
+    );
 }
 
 #[test]
@@ -212,35 +216,38 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
     }
     let first = exchange(&mut initiator, &mut responder, WALL_MS);
     let known = KnownToHave {
-        node: first.initiator.peer,
+        node: first.initiator.claimed.node,
         revision: first.initiator.revision,
         pushed_revision: 0,
     };
 
     let idle = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 1);
-    assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
+    assert_eq!((idle.round_trips(), idle.initiator.counted.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
 
     // The other way round: the responder knows as much of the initiator.
     let known = KnownToHave {
-        node: first.responder.peer,
+        node: first.responder.claimed.node,
         revision: first.responder.revision,
         pushed_revision: 0,
     };
     let idle = exchange_knowing(&mut responder, &mut initiator, known, WALL_MS + 1);
-    assert_eq!((idle.round_trips(), idle.initiator.sent), (1, 0));
+    assert_eq!((idle.round_trips(), idle.initiator.counted.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
 
     // Only the new update is sent.
     put(&mut initiator, "one more", 8);
     let known = KnownToHave {
-        node: first.initiator.peer,
+        node: first.initiator.claimed.node,
         revision: first.initiator.revision,
         pushed_revision: 0,
     };
     let next = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 2);
     assert_agree(&next, &initiator, &responder);
-    assert_eq!((next.round_trips(), next.initiator.sent, next.initiator.given), (1, 1, 1));
+    assert_eq!(
+        (next.round_trips(), next.initiator.counted.sent, next.initiator.counted.given),
+        (1, 1, 1)
+    );
 }
 
 #[test]

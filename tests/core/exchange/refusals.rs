@@ -81,7 +81,7 @@ fn a_subtree_that_an_older_release_delegates_becomes_a_repair_of_all_levels() {
         assert!(responder.receive(&mut theirs, message, FRESH, WALL_MS).is_ok());
     }
 
-    assert_eq!(responder.summary().height_to_repair, u8::MAX);
+    assert_eq!(responder.summary().claimed.height_to_repair, u8::MAX);
 }
 
 #[test]

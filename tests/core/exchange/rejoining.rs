@@ -9,7 +9,7 @@ use crate::support::{
     WALL_MS, exchange, exchange_as, exchange_with, isolated_member, member, new_rejoin, params_at,
     seen, store, store_with, tombstone, value, values,
 };
-use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
+use gossip_sidecar::internals::core::exchange::{Claimed, ExchangeParams, Summary};
 use gossip_sidecar::internals::core::gossip::{Members, group::SoleMemberWindow};
 use gossip_sidecar::internals::core::store::{
     Limits, MAX_VECTOR_ITEMS, NodeRevision, SaveInterval, Store, Version,
@@ -37,7 +37,7 @@ fn writer_and_witness() -> (Store, Store) {
 
 /// An isolated node calls a peer. Returns how many entries the node has dropped.
 fn rejoin_with(node: &mut Store, peer: &mut Store) -> u64 {
-    exchange_as((node, isolated_member()), (peer, member()), WALL_MS).initiator.purged
+    exchange_as((node, isolated_member()), (peer, member()), WALL_MS).initiator.counted.purged
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_peer_that_still_lacks_something_gives_no_receipt() {
     writer.begin_drain();
 
     let outcome = exchange(&mut writer, &mut full, WALL_MS);
-    assert!(outcome.responder.refused > 0 && writer.proof.receipts.all().is_empty());
+    assert!(outcome.responder.counted.refused > 0 && writer.proof.receipts.all().is_empty());
 }
 
 #[test]
@@ -158,9 +158,11 @@ fn neither_an_old_value_nor_an_old_tombstone_voids_the_proof_on_the_way_back() {
     let rejoining = ExchangeParams { withholds_up_to, ..isolated_member() };
     let summary =
         exchange_as((&mut writer, rejoining), (&mut witness, member()), WALL_MS).initiator;
-    assert_eq!((summary.postponed, summary.taken), (1, 1));
+    assert_eq!((summary.counted.postponed, summary.counted.taken), (1, 1));
     assert!(
-        summary.is_complete_except_postponed() && !summary.is_complete() && !summary.has_caught_up
+        summary.is_complete_except_postponed()
+            && !summary.is_complete()
+            && !summary.has_caught_up()
     );
 
     witness.purge("key");
@@ -288,7 +290,8 @@ fn a_rejoin_that_is_cut_off_again_begins_anew() {
     let interval = SaveInterval::Default { ms: 1_000 };
     rejoin.resume_from_disk(&mut store(1), from_disk, Vec::new(), interval);
 
-    let incomplete = Summary { peer: Some(2), ..Summary::default() };
+    let incomplete =
+        Summary { claimed: Claimed { node: Some(2), ..Claimed::default() }, ..Summary::default() };
     let mut members = Members::default();
     members.set_listed(&[to_address(2), to_address(3)], 0);
     rejoin.record_exchange(

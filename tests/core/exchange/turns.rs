@@ -65,12 +65,12 @@ fn records_that_do_not_fit_a_turn_follow_in_the_next_exchange() {
             assert_eq!(outcome.initiator.is_complete(), outcome.responder.is_complete(), "{case}");
             assert_eq!(outcome.initiator.is_complete(), outcome.rests == 0, "{case}");
             assert_eq!(
-                outcome.initiator.is_confirmed_by_peer,
+                outcome.initiator.verified.is_confirmed_by_peer,
                 has_all(&responder, &initiator_had),
                 "{case}"
             );
             assert_eq!(
-                outcome.initiator.has_caught_up,
+                outcome.initiator.has_caught_up(),
                 has_all(&initiator, &responder_had),
                 "{case}"
             );
@@ -78,7 +78,10 @@ fn records_that_do_not_fit_a_turn_follow_in_the_next_exchange() {
             if outcome.initiator.is_complete() {
                 break;
             }
-            assert!(outcome.initiator.taken + outcome.responder.taken > 0, "{case}: no progress");
+            assert!(
+                outcome.initiator.counted.taken + outcome.responder.counted.taken > 0,
+                "{case}: no progress"
+            );
         }
 
         assert!(rounds > 1, "{case}: one exchange was enough, so the test proves nothing");
@@ -115,7 +118,7 @@ fn what_several_peers_give_a_newcomer_at_a_time_is_not_the_same() {
             !outcome.initiator.is_complete(),
             "one turn was enough, so the test proves nothing"
         );
-        sent += outcome.initiator.taken as usize;
+        sent += outcome.initiator.counted.taken as usize;
         taken.extend(contents(&newcomer));
     }
 
@@ -138,7 +141,7 @@ fn the_number_of_turns_is_limited() {
 
         let beyond = side.receive(&mut ours, Message::End, FRESH, WALL_MS);
         assert_eq!(beyond, Err(Refusal::Grammar));
-        assert!(!side.summary().is_complete() || side.summary().peer.is_some());
+        assert!(!side.summary().is_complete() || side.summary().claimed.node.is_some());
     }
 }
 
@@ -290,7 +293,7 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
         }
     }
 
-    assert_eq!((large, responder.summary().sent), (3, 43));
+    assert_eq!((large, responder.summary().counted.sent), (3, 43));
 }
 
 #[test]
@@ -311,6 +314,6 @@ fn a_shard_that_is_sent_in_slices_arrives_whole_and_once() {
         let mut donor = store_with(2, &records);
 
         let outcome = exchange(&mut newcomer, &mut donor, WALL_MS);
-        assert_eq!((newcomer.root(), outcome.responder.sent), (donor.root(), 300));
+        assert_eq!((newcomer.root(), outcome.responder.counted.sent), (donor.root(), 300));
     }
 }

@@ -115,7 +115,7 @@ fn purged_after_sending_an_old_expired_value(protocol_version: u64) -> usize {
     let params = speaking(protocol_version);
     let mut theirs = store_with_hourly_purge(2);
     let outcome = exchange_as((&mut ours, params.clone()), (&mut theirs, params), WALL_MS);
-    assert_eq!(outcome.initiator.sent, 1);
+    assert_eq!(outcome.initiator.counted.sent, 1);
 
     ours.purge_expired(WALL_MS + 1)
 }

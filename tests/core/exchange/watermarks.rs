@@ -34,7 +34,7 @@ fn expire_early(store: &mut Store) {
 /// An isolated node calls a peer on a new connection. Returns how many values the node has dropped.
 fn rejoin_with(node: &mut Store, peer: &mut Store) -> u64 {
     let caller = ExchangeParams { protocol_version: 1, ..isolated_member() };
-    exchange_as((node, caller), (peer, member()), WALL_MS).initiator.purged
+    exchange_as((node, caller), (peer, member()), WALL_MS).initiator.counted.purged
 }
 
 /// A new pod that has copied the map and the evidence of this store.

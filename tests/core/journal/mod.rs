@@ -31,7 +31,10 @@ fn let_witness_see_all(witness: &mut Store, pod: &mut Pod) {
 /// A restored pod calls a peer. Returns how many entries the pod has dropped.
 fn rejoin(pod: &mut Pod, peer: &mut Store) -> u64 {
     let params = params_at(&mut pod.process.rejoin, 0);
-    exchange_as((&mut pod.process.store, params), (peer, member()), WALL_MS).initiator.purged
+    exchange_as((&mut pod.process.store, params), (peer, member()), WALL_MS)
+        .initiator
+        .counted
+        .purged
 }
 
 #[test]

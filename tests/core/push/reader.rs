@@ -45,8 +45,8 @@ fn a_bare_record_is_merged_and_timed_and_neither_answered_nor_passed_on() {
     let (answers, summary) = read(&mut store, &member(), [Message::Record(record("a"))]);
 
     assert_eq!(answers, Ok(Vec::new()));
-    assert_eq!(summary.taken, 1);
-    assert_ne!(summary.delays, Summary::default().delays);
+    assert_eq!(summary.counted.taken, 1);
+    assert_ne!(summary.counted.delays, Summary::default().counted.delays);
     assert_eq!(store.get("a", WALL_MS), Some(&b"value"[..]));
     assert!(heights(&store).is_empty());
 }
@@ -69,7 +69,7 @@ fn a_record_that_an_exchange_has_brought_first_is_passed_on_and_an_outdated_one_
         let revision = store.revision();
         let (_, summary) = read(&mut store, &member(), to_pass_on(record("a")));
 
-        assert_eq!(summary.taken, 0);
+        assert_eq!(summary.counted.taken, 0);
         assert_eq!(heights(&store), expected);
         assert_eq!(store.root(), root);
         assert_eq!(store.revision(), revision);
@@ -82,7 +82,7 @@ fn a_full_node_counts_what_it_refuses_and_refuses_to_pass_it_on() {
 
     let (answers, summary) = read(&mut store, &member(), [Message::Record(record("a"))]);
     assert_eq!(answers, Ok(Vec::new()));
-    assert_eq!(summary.refused, 1);
+    assert_eq!(summary.counted.refused, 1);
     assert!(!store.is_full(), "only an exchange marks a store as full");
 
     let (answers, _) = read(&mut store, &member(), to_pass_on(record("a")));
@@ -96,8 +96,8 @@ fn a_rejoining_node_takes_no_value_from_before_its_absence() {
     let records = [record("old"), value("new", version(1), b""), tombstone("gone", version(3))];
 
     let (_, summary) = read(&mut store, &rejoining, records.map(Message::Record));
-    assert_eq!(summary.postponed, 1);
-    assert_eq!(summary.taken, 2);
+    assert_eq!(summary.counted.postponed, 1);
+    assert_eq!(summary.counted.taken, 2);
     assert!(store.entry("old").is_none());
 }
 

@@ -7,7 +7,7 @@
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL_MS, store};
-use gossip_sidecar::internals::core::exchange::{ExchangeKind, PushAgreement, Summary};
+use gossip_sidecar::internals::core::exchange::{Claimed, ExchangeKind, PushAgreement, Summary};
 use gossip_sidecar::internals::core::gossip::{Action, Event, Outcome, SyncDemand};
 use gossip_sidecar::internals::core::push::Batch;
 use gossip_sidecar::internals::core::store::Store;
@@ -228,7 +228,15 @@ fn a_peer_that_fails_or_is_full_or_of_an_older_release_is_no_forwarder() {
     let ends: [fn(&mut Writer); 3] = [
         |writer| writer.pod.fails(16),
         |writer| writer.pod.succeeds_with(16, of_older_release()),
-        |writer| writer.pod.succeeds_with(16, Summary { peer_is_full: true, ..taking_pushes() }),
+        |writer| {
+            writer.pod.succeeds_with(
+                16,
+                Summary {
+                    claimed: Claimed { is_full: true, ..taking_pushes().claimed },
+                    ..taking_pushes()
+                },
+            )
+        },
     ];
 
     for end in ends {
@@ -282,7 +290,10 @@ fn a_new_connection_gets_one_more_exchange_to_become_a_link() {
 #[test]
 fn a_process_with_two_addresses_gets_pushes_at_one_that_responds() {
     let mut writer = Writer::with_peers(2);
-    let same_process = Summary { peer: Some(77), ..taking_pushes() };
+    let same_process = Summary {
+        claimed: Claimed { node: Some(77), ..taking_pushes().claimed },
+        ..taking_pushes()
+    };
     for peer in [1, 2] {
         writer.pod.succeeds_with(peer, same_process);
     }

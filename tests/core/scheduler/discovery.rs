@@ -4,7 +4,7 @@ use super::OWN;
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_addresses};
 use crate::support::new_state;
-use gossip_sidecar::internals::core::exchange::Summary;
+use gossip_sidecar::internals::core::exchange::{Claimed, Summary, Verified};
 use gossip_sidecar::internals::core::gossip::ReplicaCount::All;
 use gossip_sidecar::internals::core::gossip::{
     Discovery, Drain, DrainPhase, Environment, Exit, Lifecycle, Loaded, Members, NameKind,
@@ -32,8 +32,12 @@ fn pod_after(answer: Resolution) -> Pod {
 
 /// The process `node` confirms revision 1 at address 1.
 fn confirm(members: &mut Members, node: u32) {
-    let summary =
-        Summary { peer: Some(node), is_confirmed_by_peer: true, revision: 1, ..Summary::default() };
+    let summary = Summary {
+        revision: 1,
+        claimed: Claimed { node: Some(node), ..Claimed::default() },
+        verified: Verified { is_confirmed_by_peer: true, ..Verified::default() },
+        ..Summary::default()
+    };
     members.record_exchange(Some(to_address(1)), &summary, 0);
 }
 

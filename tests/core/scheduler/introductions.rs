@@ -3,7 +3,7 @@
 use super::pod::Pod;
 use super::{OWN, idle_pod};
 use crate::simulator::addresses::{to_address, to_numbers};
-use gossip_sidecar::internals::core::exchange::Summary;
+use gossip_sidecar::internals::core::exchange::{Claimed, Summary};
 use gossip_sidecar::internals::core::gossip::Action;
 
 impl Pod {
@@ -46,8 +46,14 @@ fn a_new_pod_is_contacted_and_named_at_once_whatever_a_call_to_the_former_pod_sh
     assert!(matches!(pod.next(0), Action::Exchange { peer, .. } if peer == to_address(1)));
 
     for address in [1, 7] {
-        let summary =
-            Summary { peer: Some(address), peer_asks_for_addresses: true, ..Summary::default() };
+        let summary = Summary {
+            claimed: Claimed {
+                node: Some(address),
+                asks_for_addresses: true,
+                ..Claimed::default()
+            },
+            ..Summary::default()
+        };
         pod.members.record_caller(to_address(address), &summary, 100);
     }
     pod.now_ms = 500;
@@ -150,7 +156,13 @@ fn an_untried_address_from_before_our_start_is_forgotten_with_the_answer_that_li
 fn a_pod_that_has_drained_and_left_dns_is_not_kept_for_having_met_us_in_a_join() {
     let mut pod = Pod::listing(&[OWN, 1, 7]);
     pod.members.introduce(to_address(7), 0);
-    pod.succeeds_with(7, Summary { peer_is_draining: true, ..Summary::default() });
+    pod.succeeds_with(
+        7,
+        Summary {
+            claimed: Claimed { is_draining: true, ..Claimed::default() },
+            ..Summary::default()
+        },
+    );
 
     pod.look_up(&[OWN, 1]);
     assert_eq!(pod.peers(), [1]);

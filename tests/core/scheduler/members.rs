@@ -3,7 +3,7 @@
 //! In these tests, addresses are numbered from 1 and the node ids of processes from 7.
 
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
-use gossip_sidecar::internals::core::exchange::{Completeness, Summary};
+use gossip_sidecar::internals::core::exchange::{Claimed, Completeness, Summary, Verified};
 use gossip_sidecar::internals::core::gossip::ReplicaCount::All;
 use gossip_sidecar::internals::core::gossip::{Failure, Members, ReplicaAcks, group};
 
@@ -16,22 +16,32 @@ fn listing(addresses: &[u32]) -> Members {
 /// A complete exchange after which `node` has our first `revision` changes.
 fn confirming(node: u32, revision: u64) -> Summary {
     Summary {
-        peer: Some(node),
         completeness: Completeness::Complete,
-        is_confirmed_by_peer: true,
-        has_all_of_peer: true,
         revision,
+        claimed: Claimed { node: Some(node), ..Claimed::default() },
+        verified: Verified {
+            is_confirmed_by_peer: true,
+            has_all_of_peer: true,
+            ..Verified::default()
+        },
         ..Summary::default()
     }
 }
 
 /// A complete exchange with a node that drains.
 fn draining(node: u32, revision: u64) -> Summary {
-    Summary { is_confirmed_by_peer: false, peer_is_draining: true, ..confirming(node, revision) }
+    Summary {
+        verified: Verified { is_confirmed_by_peer: false, ..confirming(node, revision).verified },
+        claimed: Claimed { is_draining: true, ..confirming(node, revision).claimed },
+        ..confirming(node, revision)
+    }
 }
 
 fn starting(node: u32) -> Summary {
-    Summary { peer_is_starting: true, ..confirming(node, 0) }
+    Summary {
+        claimed: Claimed { is_starting: true, ..confirming(node, 0).claimed },
+        ..confirming(node, 0)
+    }
 }
 
 /// We call an address, and the exchange succeeds.
@@ -75,7 +85,10 @@ fn a_process_confirms_what_there_was_before_its_last_complete_exchange() {
     assert_eq!(acks(&members, 5), 2);
     assert_eq!(acks(&members, 6), 1);
 
-    let incomplete = Summary { is_confirmed_by_peer: false, ..confirming(7, 9) };
+    let incomplete = Summary {
+        verified: Verified { is_confirmed_by_peer: false, ..confirming(7, 9).verified },
+        ..confirming(7, 9)
+    };
     call(&mut members, 1, incomplete);
     assert_eq!(acks(&members, 5), 2, "7 still has what it confirmed earlier");
     assert_eq!(acks(&members, 9), 0);
@@ -202,9 +215,9 @@ fn a_drain_needs_two_replicas_that_stay() {
 #[test]
 fn a_full_member_needs_no_more_than_what_fits() {
     let full = |revision| Summary {
-        is_confirmed_by_peer: false,
         completeness: Completeness::Incomplete,
-        peer_is_full: true,
+        verified: Verified { is_confirmed_by_peer: false, ..confirming(7, revision).verified },
+        claimed: Claimed { is_full: true, ..confirming(7, revision).claimed },
         ..confirming(7, revision)
     };
     let mut members = after_calls(listing(&[1, 2]), &[(1, full(5))]);
@@ -302,7 +315,16 @@ fn all_are_compared_once_each_listed_address_has_given_all_that_it_has() {
     members = after_calls(members, &[(1, starting(7))]);
     assert!(!group::are_all_compared(&members), "2 is unknown");
 
-    members = after_calls(members, &[(2, Summary { has_all_of_peer: false, ..starting(8) })]);
+    members = after_calls(
+        members,
+        &[(
+            2,
+            Summary {
+                verified: Verified { has_all_of_peer: false, ..starting(8).verified },
+                ..starting(8)
+            },
+        )],
+    );
     assert!(!group::are_all_compared(&members), "2 has not given everything");
 
     members = after_calls(members, &[(2, starting(8))]);

@@ -3,7 +3,7 @@
 use super::{HOUR_MS, KNEW_IT, OWN};
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use fastrand::Rng;
-use gossip_sidecar::internals::core::exchange::{Completeness, PushAgreement, Summary};
+use gossip_sidecar::internals::core::exchange::{Claimed, Completeness, PushAgreement, Summary};
 use gossip_sidecar::internals::core::gossip::{
     Action, Discovery, Environment, Event, Failure, Members, NameKind, Outcome, Resolution,
     Scheduler, SyncDemand, SyncPoint,
@@ -91,7 +91,10 @@ impl Pod {
 
     /// The process with the same id as its address calls the pod.
     pub fn is_called_by(&mut self, address: u32) {
-        let summary = Summary { peer: Some(address), ..Summary::default() };
+        let summary = Summary {
+            claimed: Claimed { node: Some(address), ..Claimed::default() },
+            ..Summary::default()
+        };
         self.members.record_caller(to_address(address), &summary, self.now_ms);
     }
 
@@ -103,8 +106,11 @@ impl Pod {
         }
 
         if outcome.is_success() {
-            let summary =
-                Summary { peer: Some(address), push: PushAgreement::Agreed, ..Summary::default() };
+            let summary = Summary {
+                push: PushAgreement::Agreed,
+                claimed: Claimed { node: Some(address), ..Claimed::default() },
+                ..Summary::default()
+            };
             self.members.record_exchange(Some(to_address(address)), &summary, now_ms);
         }
         self.handle(Event::Ended(to_address(address), Ok(outcome)));
@@ -114,8 +120,8 @@ impl Pod {
     /// its address, unless `summary` gives another.
     pub fn succeeds_with(&mut self, address: u32, summary: Summary) {
         let summary = Summary {
-            peer: summary.peer.or(Some(address)),
             completeness: Completeness::Complete,
+            claimed: Claimed { node: summary.claimed.node.or(Some(address)), ..summary.claimed },
             ..summary
         };
         self.members.record_exchange(Some(to_address(address)), &summary, self.now_ms);

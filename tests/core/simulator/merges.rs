@@ -67,10 +67,10 @@ impl Simulator {
         self.counters.records += 1;
         self.counters.records_known += u64::from(before >= Some(version));
 
-        if summary.refused > summary_before.refused {
+        if summary.counted.refused > summary_before.counted.refused {
             assert!(after.is_none() || after == before, "node {node} has taken what it refuses");
             self.counters.refused += u64::from(before.is_none());
-        } else if summary.postponed > summary_before.postponed {
+        } else if summary.counted.postponed > summary_before.counted.postponed {
             assert_eq!(after, before, "node {node} has taken what it postpones");
             self.counters.records_postponed += 1;
         } else if before.is_none() && after.is_none() {

@@ -32,13 +32,13 @@ impl Simulator {
         let is_guest = self.nodes[node_at(peer)].role == Role::Guest;
         let members = &self.nodes[node].state.members;
         let may_be_job = !members.is_listed(peer) && members.has_only_joined(peer);
-        if let Some(id) = summary.peer.filter(|_| !is_guest && !may_be_job) {
+        if let Some(id) = summary.claimed.node.filter(|_| !is_guest && !may_be_job) {
             let answers = &mut self.nodes[node].life.touch.answers;
             answers.insert(node_at(peer), (id, summary.began_at_uptime_ms));
         }
 
-        let lacks_only_room = summary.counts_as_complete;
-        if is_guest || !(summary.is_confirmed_by_peer || lacks_only_room) {
+        let lacks_only_room = summary.verified.counts_as_complete;
+        if is_guest || !(summary.verified.is_confirmed_by_peer || lacks_only_room) {
             self.counters.calls_to_guests += u64::from(is_guest);
             return;
         }

@@ -84,9 +84,9 @@ impl Simulator {
             self.maybe_write(node);
             self.take_step(node);
 
-            let purged_before = exchange.summary().purged;
+            let purged_before = exchange.summary().counted.purged;
             let piece = exchange.reply(&mut self.nodes[node].store);
-            self.note_purged(node, exchange.summary().purged - purged_before);
+            self.note_purged(node, exchange.summary().counted.purged - purged_before);
 
             bytes.extend(piece.bytes);
             if piece.next != Next::Speak {
@@ -197,11 +197,11 @@ impl Simulator {
         let is_hello = matches!(message, Message::Hello(_));
         let arrival = self.before_merge(node, &message, &exchange.summary());
 
-        let purged_before = exchange.summary().purged;
+        let purged_before = exchange.summary().counted.purged;
         // `put_off_if_frozen` has turned away what waited during a freeze.
         let next =
             exchange.receive(&mut self.nodes[node].store, message, Fresh::IN_A_TEST, wall_ms);
-        self.note_purged(node, exchange.summary().purged - purged_before);
+        self.note_purged(node, exchange.summary().counted.purged - purged_before);
 
         // A node that has called itself refuses the hello, and then no exchange begins.
         if is_hello && next.is_ok() {

@@ -697,7 +697,7 @@ fn probe_deadline_ms(uptime_ms: u64, wait_ms: u64) -> u64 {
 mod tests {
     use super::*;
     use crate::at_port;
-    use crate::core::exchange::{Completeness, PushAgreement, Summary};
+    use crate::core::exchange::{Claimed, Completeness, PushAgreement, Summary, Verified};
     use crate::core::gossip::{
         Discovery, Environment, Failure, MAX_DEGRADED_MS, NameKind, Resolution,
     };
@@ -715,12 +715,15 @@ mod tests {
     /// A complete exchange after which `node` has our first change.
     fn confirmation(node: u16) -> Summary {
         Summary {
-            peer: Some(node.into()),
             completeness: Completeness::Complete,
-            is_confirmed_by_peer: true,
-            has_all_of_peer: true,
             has_said_draining: true,
             revision: 1,
+            claimed: Claimed { node: Some(node.into()), ..Claimed::default() },
+            verified: Verified {
+                is_confirmed_by_peer: true,
+                has_all_of_peer: true,
+                ..Verified::default()
+            },
             ..Summary::default()
         }
     }
@@ -730,7 +733,10 @@ mod tests {
     }
 
     fn call_starting_peer(members: &mut Members, node: u16) {
-        let summary = Summary { peer_is_starting: true, ..confirmation(node) };
+        let summary = Summary {
+            claimed: Claimed { is_starting: true, ..confirmation(node).claimed },
+            ..confirmation(node)
+        };
         members.record_exchange(Some(at_port(node)), &summary, 0);
     }
 
@@ -821,8 +827,12 @@ mod tests {
             others.set_listed(&[1, 2].map(at_port), 15_000);
 
             let push = PushAgreement::Agreed;
-            let summary =
-                Summary { push, peer_uptime_ms, began_at_uptime_ms: 20_000, ..confirmation(2) };
+            let summary = Summary {
+                push,
+                began_at_uptime_ms: 20_000,
+                claimed: Claimed { uptime_ms: peer_uptime_ms, ..confirmation(2).claimed },
+                ..confirmation(2)
+            };
             others.record_exchange(Some(at_port(2)), &summary, 20_000);
             life.poll_readiness(&others, 20_000);
             assert_eq!(life.has_map(), is_evidence, "{peer_uptime_ms:?}");

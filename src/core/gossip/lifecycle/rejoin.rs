@@ -268,15 +268,15 @@ impl Rejoin {
         let has_called_listed = called.is_some_and(|address| members.is_listed(address));
         let peer_kind = PeerKind::of(members, called, summary);
 
-        let keeps_in_touch =
-            (summary.is_complete() && summary.is_confirmed_by_peer) || summary.counts_as_complete;
+        let keeps_in_touch = (summary.is_complete() && summary.verified.is_confirmed_by_peer)
+            || summary.verified.counts_as_complete;
         let is_in_touch = keeps_in_touch && peer_kind != PeerKind::Bystander;
         if is_in_touch {
             self.last_replica_sync.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
             self.last_replica_sync.shortest_ttl_ms =
                 members.tombstone_ttls.shortest_ms(self.settings.tombstone_ttl_ms);
         }
-        if summary.is_confirmed_by_peer {
+        if summary.verified.is_confirmed_by_peer {
             self.confirmed_up_to = self.confirmed_up_to.max(summary.newest_version);
         }
 
@@ -290,7 +290,7 @@ impl Rejoin {
             // A new node counts as isolated until a call of its own has succeeded. A call to a
             // draining peer does not end the isolation. So if the node became `Present` now, it
             // would begin a rejoin at once, and withhold the keys that it has just fetched.
-            State::New if summary.peer_is_draining => false,
+            State::New if summary.claimed.is_draining => false,
             State::New => is_in_touch || (has_called_listed && summary.is_conclusive()),
         };
         if !is_present {
@@ -359,8 +359,8 @@ impl PeerKind {
 
         // A guest that copies the map of a pod which is cut off has missed the same deletions. A
         // single replica always says that it is isolated, but has missed nothing.
-        let is_only_pod = || members.listed().all(|member| member.node() == summary.peer);
-        let is_cut_off_with_us = summary.is_guest && summary.peer_is_isolated && !is_only_pod();
+        let is_only_pod = || members.listed().all(|member| member.node() == summary.claimed.node);
+        let is_cut_off_with_us = summary.is_guest && summary.claimed.is_isolated && !is_only_pod();
 
         if peer.is_guest() || is_cut_off_with_us {
             Self::Bystander
@@ -436,7 +436,7 @@ impl RejoinAttempt {
         peer_kind: PeerKind,
         summary: &Summary,
     ) -> RejoinStatus {
-        let Some(peer) = summary.peer else { return RejoinStatus::Ongoing };
+        let Some(peer) = summary.claimed.node else { return RejoinStatus::Ongoing };
 
         if peer_kind != PeerKind::Bystander || availability != ReportAvailability::Expected {
             self.start_time_limits(availability, summary);
@@ -497,9 +497,9 @@ impl RejoinAttempt {
 
 impl DeletionReport {
     fn of(node: u32, summary: &Summary) -> Self {
-        let is_peer_established = !summary.peer_is_starting && !summary.peer_is_isolated;
+        let is_peer_established = !summary.claimed.is_starting && !summary.claimed.is_isolated;
         let has_peer_all = summary.is_complete_except_postponed()
-            || (summary.lacks_only_room && summary.is_confirmed_by_peer);
+            || (summary.lacks_only_room && summary.verified.is_confirmed_by_peer);
 
         let vouches = has_peer_all && is_peer_established;
         Self { node, was_conclusive: summary.is_conclusive(), vouches }
@@ -510,5 +510,5 @@ impl DeletionReport {
 /// exchange will reach further entries.
 fn has_more_to_compare(summary: &Summary) -> bool {
     let is_cut_short = summary.completeness == Completeness::CutShort && !summary.lacks_only_room;
-    is_cut_short && summary.purged + summary.taken > 0
+    is_cut_short && summary.counted.purged + summary.counted.taken > 0
 }

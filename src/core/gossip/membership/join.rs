@@ -55,7 +55,7 @@ impl Join {
     pub fn counts_response(self, member: &Member, summary: &Summary) -> bool {
         let Self::Calling { first_call } = self else { return false };
 
-        let has_fetched = summary.has_all_of_peer || summary.is_either_side_full;
+        let has_fetched = summary.verified.has_all_of_peer || summary.is_either_side_full();
         has_fetched && member.plan.asked().call >= first_call
     }
 }

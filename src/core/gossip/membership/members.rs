@@ -294,7 +294,7 @@ impl Members {
         summary: &Summary,
         now_ms: u64,
     ) {
-        let Some(node) = summary.peer else { return };
+        let Some(node) = summary.claimed.node else { return };
         self.has_known_others = true;
         self.revision = self.revision.max(summary.revision);
 
@@ -339,14 +339,14 @@ impl Members {
     fn record_response(&mut self, address: SocketAddr, node: u32, summary: &Summary, now_ms: u64) {
         self.responses += 1;
         let response = self.responses;
-        let is_newcomer = self.unlisted_peers.note_responder(node, summary.peer_is_draining);
+        let is_newcomer = self.unlisted_peers.note_responder(node, summary.claimed.is_draining);
         if is_newcomer {
             self.newcomer_response = response;
         }
 
-        self.note_heard(address, summary.peer_is_draining, now_ms);
+        self.note_heard(address, summary.claimed.is_draining, now_ms);
         let is_member = self.update(address, |member| member.record_success(response, summary));
-        if is_member.is_some() && !summary.peer_is_starting && self.admitted_ms.is_none() {
+        if is_member.is_some() && !summary.claimed.is_starting && self.admitted_ms.is_none() {
             self.admitted_ms = Some(now_ms);
         }
 
@@ -398,23 +398,23 @@ impl Members {
     /// Records that the peer of a successful exchange has called us from this address. Returns
     /// whether that may change whom to call.
     pub fn record_caller(&mut self, address: SocketAddr, summary: &Summary, now_ms: u64) -> bool {
-        let Some(node) = summary.peer else { return false };
+        let Some(node) = summary.claimed.node else { return false };
         self.called_ms = Some(now_ms);
 
         // A new pod always asks for addresses, and a guest never does.
         let is_new_pod = self.discovery.may_lag()
-            && summary.peer_asks_for_addresses
-            && !summary.peer_is_draining;
+            && summary.claimed.asks_for_addresses
+            && !summary.claimed.is_draining;
         let earlier = self.unlisted_peers.note_caller(node, is_new_pod);
         let is_first_contact = earlier.is_none();
         let has_joined = earlier.is_some_and(|pod| pod.has_joined);
 
         // A guest says `draining` only when it responds, so its own calls do not take that back.
-        let is_draining = summary.peer_is_draining || earlier.is_some_and(|pod| pod.is_draining);
+        let is_draining = summary.claimed.is_draining || earlier.is_some_and(|pod| pod.is_draining);
         self.note_heard(address, is_draining, now_ms);
         self.update(address, |member| member.record_caller(node));
 
-        let is_leaving_pod = summary.peer_is_draining && has_joined;
+        let is_leaving_pod = summary.claimed.is_draining && has_joined;
         if is_leaving_pod && self.can_do_without(address) {
             // The address may soon go to another group. The pod's own calls bring its last writes.
             self.unlisted_peers.forget(address);
@@ -433,7 +433,7 @@ impl Members {
             Some(member) => member.is_listed() && member.staying_process().is_some(),
             // A guest, or a pod behind NAT, calls again and again without ever being called back.
             None => {
-                let is_either_draining = self.is_draining || summary.peer_is_draining;
+                let is_either_draining = self.is_draining || summary.claimed.is_draining;
                 !is_first_contact && !is_either_draining && !self.takes_introductions()
             }
         };

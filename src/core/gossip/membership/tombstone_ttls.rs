@@ -35,7 +35,7 @@ struct Stated {
 impl TombstoneTtls {
     /// Records the TTL of the pod that has answered our call to this address.
     pub fn record(&mut self, address: SocketAddr, summary: &Summary, own_ttl_ms: u64, now_ms: u64) {
-        let Some(ttl_ms) = summary.peer_tombstone_ttl_ms else { return };
+        let Some(ttl_ms) = summary.verified.tombstone_ttl_ms else { return };
         self.is_guest = summary.is_guest;
         self.stated.retain(|stated| stated.address != address);
         if ttl_ms == own_ttl_ms && !self.is_guest {

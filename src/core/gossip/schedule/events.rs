@@ -27,14 +27,14 @@ pub enum Event {
 impl Event {
     /// What a successful exchange means for the scheduler, whoever opened it.
     pub fn of_exchange(summary: &Summary) -> impl Iterator<Item = Self> {
-        let push = if summary.taken == 0 {
+        let push = if summary.counted.taken == 0 {
             None
-        } else if summary.has_missed_push {
+        } else if summary.counted.has_missed_push {
             Some(Self::MissedPush)
         } else {
             Some(Self::MapChanged)
         };
-        let repair = match summary.height_to_repair {
+        let repair = match summary.claimed.height_to_repair {
             0 => None,
             height => Some(Self::Repair(height)),
         };
@@ -67,11 +67,15 @@ pub enum Outcome {
 impl Outcome {
     /// The outcome of an exchange that did not fail.
     pub fn of(summary: &Summary) -> Self {
-        match summary.peer {
-            Some(_) if summary.is_complete() => Self::Complete { moved_records: summary.given > 0 },
+        match summary.claimed.node {
+            Some(_) if summary.is_complete() => {
+                Self::Complete { moved_records: summary.counted.given > 0 }
+            }
             // Retrying at once would not make room in a full store.
-            Some(_) if summary.is_either_side_full => Self::Complete { moved_records: false },
-            _ => Self::Incomplete { moved_records: summary.given + summary.taken > 0 },
+            Some(_) if summary.is_either_side_full() => Self::Complete { moved_records: false },
+            _ => Self::Incomplete {
+                moved_records: summary.counted.given + summary.counted.taken > 0,
+            },
         }
     }
 

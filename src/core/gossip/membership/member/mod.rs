@@ -154,7 +154,7 @@ impl Member {
     }
 
     pub(super) fn record_success(&mut self, response: u64, summary: &Summary) {
-        debug_assert_eq!(self.node(), summary.peer, "a member that is alive has a process");
+        debug_assert_eq!(self.node(), summary.claimed.node, "a member that is alive has a process");
 
         self.health.record_success(response);
         self.join.record_success();

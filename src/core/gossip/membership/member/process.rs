@@ -29,11 +29,11 @@ pub struct Process {
     pub map_status: MapStatus,
     /// Whether the last response said that the store of the process is full.
     pub is_full: bool,
-    /// See [`Summary::reported_ttl_source`].
+    /// See [`Claimed::ttl_source`](crate::core::exchange::Claimed::ttl_source).
     pub ttl_source: Option<TtlSource>,
-    /// See [`Summary::larger_peer_size`].
+    /// See [`Verified::larger_peer_size`](crate::core::exchange::Verified::larger_peer_size).
     pub larger_peer_size: Option<Size>,
-    /// Our last successful call, if it found the process [too small](Summary::is_peer_too_small).
+    /// Our last successful call, if it found the process [too small](crate::core::exchange::Verified::is_peer_too_small).
     pub too_small_at: Option<SyncPoint>,
     /// Whether our last successful call brought us everything that the process had.
     pub has_given_all: bool,
@@ -89,25 +89,30 @@ impl Process {
 
     /// Records what any exchange shows, whoever opened it.
     pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
-        debug_assert_eq!(summary.peer, Some(self.node), "the exchange was with this process");
+        debug_assert_eq!(
+            summary.claimed.node,
+            Some(self.node),
+            "the exchange was with this process"
+        );
 
-        let has_moved_nothing = summary.given == 0 && summary.taken == 0 && summary.purged == 0;
+        let has_moved_nothing =
+            summary.counted.given == 0 && summary.counted.taken == 0 && summary.counted.purged == 0;
         let since_ms = self.incomplete_since_ms().unwrap_or(now_ms);
         self.comparison = match (summary.is_complete(), has_moved_nothing) {
             (true, true) => Comparison::Equal,
             (true, false) => Comparison::Repaired,
-            (false, true) if summary.is_either_side_full => Comparison::Stalemate { since_ms },
+            (false, true) if summary.is_either_side_full() => Comparison::Stalemate { since_ms },
             (false, _) => Comparison::Incomplete { since_ms },
         };
 
         self.exchanged_at_ms = now_ms;
-        self.clock_offset_ms = summary.clock_offset_ms.or(self.clock_offset_ms);
-        self.is_draining |= summary.peer_is_draining;
+        self.clock_offset_ms = summary.verified.clock_offset_ms.or(self.clock_offset_ms);
+        self.is_draining |= summary.claimed.is_draining;
 
         if summary.is_complete() {
             self.known_revision = self.known_revision.max(summary.revision);
         }
-        if self.found_no_difference() && summary.has_seen_current_revision {
+        if self.found_no_difference() && summary.verified.has_seen_current_revision {
             self.equal_revision = summary.revision;
         }
     }
@@ -116,29 +121,31 @@ impl Process {
     pub(super) fn record_response(&mut self, call: u64, summary: &Summary, now_ms: u64) {
         self.responded_ms = now_ms;
         self.map_status = summary.map_status_of_peer();
-        self.is_full = summary.peer_is_full;
-        self.ttl_source = summary.reported_ttl_source;
-        self.larger_peer_size = summary.larger_peer_size;
-        self.too_small_at =
-            summary.is_peer_too_small.then_some(SyncPoint { call, revision: summary.revision });
-        self.has_given_all = summary.has_all_of_peer;
+        self.is_full = summary.claimed.is_full;
+        self.ttl_source = summary.claimed.ttl_source;
+        self.larger_peer_size = summary.verified.larger_peer_size;
+        self.too_small_at = summary
+            .verified
+            .is_peer_too_small
+            .then_some(SyncPoint { call, revision: summary.revision });
+        self.has_given_all = summary.verified.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 
-        if summary.peer_map_status.is_some() {
+        if summary.claimed.map_status.is_some() {
             self.release = Release::Current;
         } else if self.release == Release::Unknown && summary.push != PushAgreement::Undecided {
             self.release = Release::Earlier;
         }
-        if let Some(uptime_ms) = summary.peer_uptime_ms {
+        if let Some(uptime_ms) = summary.claimed.uptime_ms {
             self.is_younger = Some(uptime_ms <= summary.began_at_uptime_ms);
         }
 
-        if summary.has_all_of_peer {
+        if summary.verified.has_all_of_peer {
             self.fetched_call = self.fetched_call.max(call);
         }
-        if summary.is_confirmed_by_peer {
+        if summary.verified.is_confirmed_by_peer {
             self.confirmed_revision = self.confirmed_revision.max(summary.revision);
-        } else if summary.peer_is_full && summary.given == 0 {
+        } else if summary.claimed.is_full && summary.counted.given == 0 {
             self.filled_revision = self.filled_revision.max(summary.revision);
         }
     }

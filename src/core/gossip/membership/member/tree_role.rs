@@ -29,7 +29,7 @@ impl TreeRole {
             PushAgreement::Agreed => {
                 self.link = Link::Agreed;
                 // A peer whose store is full cannot forward what it cannot store.
-                self.is_leaf = summary.peer_is_full;
+                self.is_leaf = summary.claimed.is_full;
             }
             PushAgreement::Declined => {
                 self.link = Link::Declined;
