@@ -3,7 +3,7 @@
 //! `cargo run --release --example put_cost` overwrites 10 000 keys of 12 bytes round after round,
 //! in both maps in turn, and prints the medians of the rounds.
 
-use gossip_sidecar::internals::core::store::{Limits, Put, Store};
+use gossip_sidecar::internals::core::store::{Limits, Put, Store, WallTime};
 use std::collections::HashMap;
 use std::hint::black_box;
 use std::time::Instant;
@@ -21,7 +21,7 @@ fn main() {
     let mut store_ns = Vec::new();
     let mut bare_ns = Vec::new();
     for round in 0..ROUNDS {
-        let wall_ms = 1_700_000_000_000 + round as u64;
+        let wall = WallTime::from_unix_ms(1_700_000_000_000 + round as u64);
 
         let began = Instant::now();
         for key in &keys {
@@ -31,7 +31,7 @@ fn main() {
 
         let began = Instant::now();
         for key in &keys {
-            let put = store.put(black_box(key), vec![round as u8; VALUE_BYTES], None, wall_ms);
+            let put = store.put(black_box(key), vec![round as u8; VALUE_BYTES], None, wall);
             assert!(matches!(put, Put::Created(_) | Put::Replaced(_)));
         }
         store_ns.push(ns_a_key_since(began));

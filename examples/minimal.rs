@@ -29,7 +29,7 @@ use gossip_sidecar::internals::core::gossip::{
     Discovery, Drain, DrainPhase, Environment, Epoch, Failure, FreezeDetector, GossipState,
     HEARTBEAT_MS, NameKind, NodeSettings, Now, ReadyTimeout, Resolution, is_own_address,
 };
-use gossip_sidecar::internals::core::store::{Limits, Put, Store};
+use gossip_sidecar::internals::core::store::{Limits, Put, Store, WallTime};
 use gossip_sidecar::internals::core::wire::{Message, is_cluster_name};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::error::Error;
@@ -241,7 +241,7 @@ fn converse(
                 let received = {
                     let Node { store, freeze_detector, now, .. } = &mut *lock(node);
                     let fresh = freeze_detector.check_input(epoch, now.uptime_ms)?;
-                    exchange.receive(store, message, fresh, now.wall_ms)
+                    exchange.receive(store, message, fresh, now.wall)
                 };
 
                 // Tell the peer why the exchange ends, for example because its `CLUSTER` differs.
@@ -333,7 +333,7 @@ fn get(node: &Mutex<Node>, keys: &[String]) -> Result<Vec<u8>, Problem> {
 
     let mut lines = Vec::new();
     for key in keys {
-        match node.store.get(key, now.wall_ms) {
+        match node.store.get(key, now.wall) {
             Some(value) => lines.extend([key.as_bytes(), b"=", value, b"\n"].concat()),
             None if node.state.may_lack_keys(now.uptime_ms) => {
                 return Err((503, "starting: the map has not been copied from a peer yet"));
@@ -359,8 +359,8 @@ fn put(node: &Mutex<Node>, key: &str, request: &mut Request) -> Result<u16, Prob
     request.as_reader().read_exact(&mut value).map_err(|_| (400, "the body is incomplete"))?;
 
     let mut node = lock(node);
-    let (ttl, wall_ms) = (None, node.now.wall_ms);
-    match node.store.put(key, value, ttl, wall_ms) {
+    let (ttl, wall) = (None, node.now.wall);
+    match node.store.put(key, value, ttl, wall) {
         Put::Created(_) => Ok(201),
         Put::Replaced(_) => Ok(204),
         Put::Closed => Err((503, "draining: writes are no longer accepted")),
@@ -391,11 +391,11 @@ fn decode_key(encoded: &str) -> Result<String, Problem> {
 /// Locks the node, and reads the clocks for it.
 fn lock(node: &Mutex<Node>) -> MutexGuard<'_, Node> {
     let mut node = node.lock().expect("no thread panics with the lock");
-    let wall_ms = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64;
+    let wall = WallTime::from_unix_time(UNIX_EPOCH.elapsed().unwrap_or_default());
     let uptime_ms = node.started.elapsed().as_millis() as u64;
 
-    node.now = Now { wall_ms, uptime_ms };
-    node.store.note_time(wall_ms, uptime_ms);
+    node.now = Now { wall, uptime_ms };
+    node.store.note_time(wall, uptime_ms);
     node
 }
 
@@ -453,7 +453,7 @@ impl Node {
         if let Some(reason) = self.state.poll_readiness(self.now.uptime_ms) {
             log(format_args!("ready: {reason:?}"));
         }
-        while self.state.purge_store(&mut self.store, self.now.wall_ms) > 0 {}
+        while self.state.purge_store(&mut self.store, self.now.wall) > 0 {}
     }
 
     fn begin_call(&mut self, peer: SocketAddr, previous: Option<Exchange>) -> Exchange {
@@ -463,7 +463,7 @@ impl Node {
         let previous = previous.map(|exchange| exchange.summary());
         params.protocol_version = previous.map_or(1, |summary| summary.next_protocol_version);
         params.watermark_level = previous.and_then(|summary| summary.watermark_level);
-        Exchange::initiate(params, store, now.wall_ms, ExchangeKind::AntiEntropy, known_to_peer)
+        Exchange::initiate(params, store, now.wall, ExchangeKind::AntiEntropy, known_to_peer)
     }
 
     fn end_call(&mut self, peer: SocketAddr, exchange: &Exchange) {

@@ -8,7 +8,7 @@ mod support;
 
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Fresh, Next};
 use gossip_sidecar::internals::core::store::{
-    Bucket, Entry, KnownToHave, Limits, Merged, Put, Store, Version,
+    Bucket, Entry, KnownToHave, Limits, Merged, Put, Store, Version, WallTime,
 };
 use gossip_sidecar::internals::core::wire::{Message, write_record};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
@@ -22,7 +22,7 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 /// The number of entries. The budgets are for all of them together.
 const COUNT: usize = 10_000;
-const WALL_MS: u64 = 1_800_000_000_000;
+const WALL: WallTime = WallTime::from_unix_ms(1_800_000_000_000);
 const LIMITS: Limits = Limits { max_store_bytes: 1 << 30, tombstone_ttl_ms: 86_400_000 };
 
 /// What a piece of work allocates.
@@ -65,21 +65,21 @@ fn no_step_allocates_a_tenth_more_than_it_did() {
 }
 
 fn check_puts_and_gets(store: &mut Store, keys: &[String]) {
-    let mut put_all = |wall_ms| {
+    let mut put_all = |wall| {
         for key in keys {
-            let put = store.put(key, value_for(key), None, wall_ms);
+            let put = store.put(key, value_for(key), None, wall);
             assert!(matches!(put, Put::Created(_) | Put::Replaced(_)));
         }
     };
 
     assert_within("put of new keys", Cost { blocks: 11_287, bytes: 2_491_008 }, || {
-        put_all(WALL_MS);
+        put_all(WALL);
     });
     assert_within("put over existing keys", Cost { blocks: 10_000, bytes: 1_200_000 }, || {
-        put_all(WALL_MS + 1);
+        put_all(WALL + 1);
     });
     assert_within("get", Cost { blocks: 0, bytes: 0 }, || {
-        assert!(keys.iter().all(|key| store.get(key, WALL_MS).is_some()));
+        assert!(keys.iter().all(|key| store.get(key, WALL).is_some()));
     });
 }
 
@@ -87,14 +87,14 @@ fn check_puts_and_gets(store: &mut Store, keys: &[String]) {
 fn check_compaction(keys: &[String]) {
     let mut store = Store::new(5, 6, Limits { max_store_bytes: 4 << 20, ..LIMITS });
     for key in keys {
-        assert!(matches!(store.put(key, value_for(key), None, WALL_MS), Put::Created(_)));
+        assert!(matches!(store.put(key, value_for(key), None, WALL), Put::Created(_)));
     }
 
     for value_bytes in [1_000, 100_000, 1_000_000] {
         let cost = Cost::of(|| {
             for _ in 0..100 {
-                assert_ne!(store.put("report", vec![7; value_bytes], None, WALL_MS), Put::Full);
-                assert!(store.delete("report", WALL_MS).is_some());
+                assert_ne!(store.put("report", vec![7; value_bytes], None, WALL), Put::Full);
+                assert!(store.delete("report", WALL).is_some());
             }
         });
         assert!(cost.blocks < 500, "writing and deleting {value_bytes} bytes: {cost:?}");
@@ -109,13 +109,13 @@ fn check_merges(keys: &[String]) {
     let mut store = Store::new(3, 4, LIMITS);
     let mut records = Vec::new();
     for (index, key) in keys.iter().enumerate() {
-        let version = Version::new(WALL_MS + 1_000 + index as u64, 0, 9);
+        let version = Version::new(WALL.uncorrected() + 1_000 + index as u64, 0, 9);
         records.push(Entry::lasting(key, version, [b'x'; 100]));
     }
 
     assert_within("merge", Cost { blocks: 1_287, bytes: 1_291_008 }, || {
         for record in records {
-            assert_eq!(store.merge(record, WALL_MS + 10_000), Merged::Taken);
+            assert_eq!(store.merge(record, WALL + 10_000), Merged::Taken);
         }
     });
 }
@@ -243,7 +243,8 @@ fn store_with_own_keys(node: u32, name: &str) -> Store {
 /// A store whose entries are all in one shard, which takes many pieces to send.
 fn store_with_a_large_shard() -> Store {
     let shard = Bucket::ROOT.child(1).and_then(|bucket| bucket.child(1)).expect("it has children");
-    let value = |key: &String| support::value(key, Version::new(WALL_MS, 0, 9), &[b'x'; 100]);
+    let value =
+        |key: &String| support::value(key, Version::new(WALL.uncorrected(), 0, 9), &[b'x'; 100]);
     let values: Vec<Entry> = support::keys_in(shard, "key", 3_000).iter().map(value).collect();
     support::store_with(3, &values)
 }
@@ -255,7 +256,7 @@ fn exchange(stores: [&mut Store; 2]) {
     let initiator = Exchange::initiate(
         member(),
         stores[0],
-        support::WALL_MS,
+        support::WALL,
         ExchangeKind::default(),
         KnownToHave::default(),
     );
@@ -274,7 +275,7 @@ fn exchange(stores: [&mut Store; 2]) {
                     stores[listener],
                     message,
                     Fresh::IN_A_TEST,
-                    support::WALL_MS,
+                    support::WALL,
                 );
                 let _ = heard.expect("no side is refused");
             }

@@ -2,7 +2,7 @@
 
 use gossip_sidecar::internals::core::store::{
     Digest, ENTRY_OVERHEAD_BYTES, EPHEMERAL_GRACE_MS, EXPIRY_OVERHEAD_BYTES, Entry, EntryState,
-    Item, Limits, SHARDS, Store, key_hash,
+    Item, Limits, SHARDS, Store, Timestamp, WallTime, key_hash,
 };
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// The time at which everything happens.
-pub const WALL_MS: u64 = 1_700_000_000_000;
+pub const WALL: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 
 /// How long tombstones are kept.
 pub const TOMBSTONE_TTL_MS: u64 = 24 * 3_600_000;
@@ -66,7 +66,7 @@ pub fn assert_consistent(store: &Store) {
     let mut bytes = 0;
     let mut live = 0;
     let mut due = Vec::new();
-    let now_ms = store.cluster_time_ms(WALL_MS);
+    let now = store.cluster_time(WALL);
 
     for (key, entry) in contents(store) {
         root.add(Item { hash: key_hash(&key), version: entry.version });
@@ -75,17 +75,17 @@ pub fn assert_consistent(store: &Store) {
         if !entry.is_tombstone() {
             live += 1;
         }
-        due.extend(due_ms(&entry));
+        due.extend(due_between(&entry));
     }
 
     assert_eq!(store.root(), root, "digest");
     assert_eq!(store.bytes(), bytes, "bytes");
     assert_eq!(store.live(), live, "live");
     assert_eq!(store.tombstones(), root.count - live, "tombstones");
-    let from_now_ms = |due_ms: u64| due_ms.saturating_sub(now_ms);
+    let from_now_ms = |due: Timestamp| due.ms_since(now);
     let earliest = due.iter().map(|range| from_now_ms(*range.start())).min();
     let latest = due.iter().map(|range| from_now_ms(*range.end())).min();
-    let next = store.next_expiry_in_ms(WALL_MS);
+    let next = store.next_expiry_in_ms(WALL);
     assert!((earliest..=latest).contains(&next), "due in {next:?}, not {earliest:?}..={latest:?}");
 }
 
@@ -94,7 +94,7 @@ fn charged_value_bytes(entry: &Entry) -> u64 {
     let Some(value) = entry.value() else { return EXPIRY_OVERHEAD_BYTES };
 
     let length = value.len() as u64;
-    match entry.value_expires_ms() {
+    match entry.value_expiry() {
         Some(_) => length + EXPIRY_OVERHEAD_BYTES,
         None => length.max(EXPIRY_OVERHEAD_BYTES),
     }
@@ -102,23 +102,23 @@ fn charged_value_bytes(entry: &Entry) -> u64 {
 
 /// The times at which the store may next look at an entry. This is a single instant, except for
 /// the tombstone of an expired value, whose age counts from its version or from its expiry.
-fn due_ms(entry: &Entry) -> Option<RangeInclusive<u64>> {
-    let exactly = |ms: u64| Some(ms..=ms);
-    let written_ms = entry.version.ms();
+fn due_between(entry: &Entry) -> Option<RangeInclusive<Timestamp>> {
+    let exactly = |time: Timestamp| Some(time..=time);
+    let written_at = entry.version.timestamp();
     // A tombstone is kept through the whole of its last millisecond, a value is not.
-    let after_ttl = |start_ms: u64| start_ms + TOMBSTONE_TTL_MS + 1;
+    let after_ttl = |start: Timestamp| start + TOMBSTONE_TTL_MS + 1;
 
     match entry.state() {
         EntryState::Lasting => None,
-        EntryState::Expiring { expires_ms } => exactly(expires_ms),
-        EntryState::Deleted => exactly(after_ttl(written_ms)),
-        EntryState::Expired { since_ms } => {
-            Some(after_ttl(written_ms)..=after_ttl(since_ms.max(written_ms)))
+        EntryState::Expiring { expires_at } => exactly(expires_at),
+        EntryState::Deleted => exactly(after_ttl(written_at)),
+        EntryState::Expired { since } => {
+            Some(after_ttl(written_at)..=after_ttl(since.max(written_at)))
         }
-        EntryState::EphemeralTombstone { value_expiry_ms }
-        | EntryState::EarlyTombstone { value_expiry_ms } => {
-            let grace_ends_ms = value_expiry_ms.unwrap_or(written_ms) + EPHEMERAL_GRACE_MS;
-            exactly(grace_ends_ms.next_multiple_of(1_000))
+        EntryState::EphemeralTombstone { value_expiry }
+        | EntryState::EarlyTombstone { value_expiry } => {
+            let grace_end = value_expiry.unwrap_or(written_at) + EPHEMERAL_GRACE_MS;
+            exactly(Timestamp::from_unix_ms(grace_end.unix_ms().next_multiple_of(1_000)))
         }
     }
 }

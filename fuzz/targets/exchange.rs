@@ -9,12 +9,10 @@ use gossip_sidecar::internals::core::exchange::{
 };
 use gossip_sidecar::internals::core::push::PushReader;
 use gossip_sidecar::internals::core::store::{
-    END_OF_TIME_MS, Entry, KnownToHave, MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, Store, Version,
+    Entry, KnownToHave, MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, Store, Timestamp, Version,
 };
 use gossip_sidecar::internals::core::wire::{MapStatus, Message, WIRE_VERSIONS};
-use gossip_sidecar_fuzz::{
-    TOMBSTONE_TTL_MS, WALL_MS, assert_consistent, contents, peak_bytes, store,
-};
+use gossip_sidecar_fuzz::{TOMBSTONE_TTL_MS, WALL, assert_consistent, contents, peak_bytes, store};
 use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
 
@@ -62,14 +60,16 @@ impl Scene {
     fn store(&self, node: u32) -> Store {
         let mut store = store(node);
         for number in 0..self.keys {
-            let version = Version::new(WALL_MS - 7_200_000 + number as u64, 0, 9);
+            let version = Version::new(WALL.uncorrected() - 7_200_000 + number as u64, 0, 9);
             let key = format!("key-{number}");
             let entry = match number {
                 _ if number % 5 == 4 => Entry::tombstone(&key, version),
-                _ if number % 7 == 6 => Entry::new(&key, version, *b"v", Some(WALL_MS + 30_000)),
+                _ if number % 7 == 6 => {
+                    Entry::new(&key, version, *b"v", Some(WALL.uncorrected() + 30_000))
+                }
                 _ => Entry::lasting(&key, version, *b"v"),
             };
-            let _ = store.merge(entry, WALL_MS);
+            let _ = store.merge(entry, WALL);
         }
         store
     }
@@ -81,7 +81,7 @@ fn params(is_isolated: bool) -> ExchangeParams {
         cluster: "default".into(),
         uptime_ms: 0,
         is_isolated,
-        confirmed_up_to: Some(Version::new(END_OF_TIME_MS, 0, 0)),
+        confirmed_up_to: Some(Version::new(Timestamp::END_OF_TIME, 0, 0)),
         tombstone_ttl_ms: TOMBSTONE_TTL_MS,
         map_status: if is_isolated { MapStatus::Starting } else { MapStatus::Whole },
         trust: ResponderTrust::Trusted,
@@ -104,13 +104,13 @@ fn write_turn(exchange: &mut Exchange, store: &mut Store) -> (Vec<u8>, Next) {
 
 /// Writes our turn and checks it. Returns what we do afterwards.
 fn speak(exchange: &mut Exchange, store: &mut Store) -> Next {
-    let sent_before = exchange.summary().sent;
+    let sent_before = exchange.summary().counted.sent;
     let entries = store.root().count as u64;
 
     let (turn, next) = write_turn(exchange, store);
 
     assert!(turn.len() < MAX_TURN_BYTES, "a turn of {} bytes", turn.len());
-    let sent = exchange.summary().sent - sent_before;
+    let sent = exchange.summary().counted.sent - sent_before;
     assert!(sent <= entries, "each record is sent at most once in a turn");
 
     let mut said = &turn[..];
@@ -130,7 +130,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
         let mut exchange = Exchange::initiate(
             params(scene.is_isolated),
             store,
-            WALL_MS,
+            WALL,
             kind,
             KnownToHave::default(),
         );
@@ -149,7 +149,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
         if matches!(message, Message::Keeps(_)) {
             continue;
         }
-        match exchange.receive(store, message, Fresh::IN_A_TEST, WALL_MS) {
+        match exchange.receive(store, message, Fresh::IN_A_TEST, WALL) {
             Ok(Next::Listen) => {}
             Ok(Next::Speak) => {
                 turns += 1;
@@ -177,7 +177,7 @@ fn read_pushes(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry>
             &params(scene.is_isolated),
             message,
             Fresh::IN_A_TEST,
-            WALL_MS,
+            WALL,
             &mut Summary::default(),
         );
         if outcome.is_err() {
@@ -195,7 +195,7 @@ fn stems_from(entry: &Entry, source: &Entry) -> bool {
     }
 
     // A `del` of protocol version 1 may stand for an expiry, and is then kept as one.
-    if source.is_tombstone() && *entry == source.to_tombstone_from(source.version.ms()) {
+    if source.is_tombstone() && *entry == source.to_tombstone_from(source.version.timestamp()) {
         return true;
     }
 
@@ -203,7 +203,7 @@ fn stems_from(entry: &Entry, source: &Entry) -> bool {
     if entry.written_version() == source.version {
         source.version = entry.version;
     }
-    source.value_expires_ms().is_some_and(|ms| *entry == source.to_tombstone_from(ms))
+    source.value_expiry().is_some_and(|ms| *entry == source.to_tombstone_from(ms))
 }
 
 fn assert_nothing_lost_or_invented(
@@ -229,11 +229,15 @@ fn assert_nothing_lost_or_invented(
 
 /// A single peer cannot move our time, and can advance our versions only up to a limit.
 fn assert_clock_is_sane(ours: &mut Store) {
-    assert_eq!(ours.cluster_time_ms(WALL_MS), WALL_MS, "the peer has set our clock");
+    assert_eq!(ours.cluster_time(WALL), WALL.uncorrected(), "the peer has set our clock");
 
-    let _ = ours.put("a new key of ours", Vec::new(), None, WALL_MS);
+    let _ = ours.put("a new key of ours", Vec::new(), None, WALL);
     let own = ours.entry("a new key of ours").expect("it was just written");
-    assert!(own.version.ms() <= WALL_MS + MAX_CLOCK_LEAD_MS + 1, "{}", own.version);
+    assert!(
+        own.version.timestamp() <= WALL.uncorrected() + MAX_CLOCK_LEAD_MS + 1,
+        "{}",
+        own.version
+    );
 }
 
 /// Whatever records we have accepted, an honest node can get them from us.
@@ -244,8 +248,8 @@ fn assert_can_be_passed_on(ours: &mut Store, records: &[Entry]) {
         honest_exchange(&mut other, ours);
     }
 
-    while ours.purge_expired(WALL_MS) == MAX_PURGED_AT_ONCE {}
-    let _ = other.purge_expired(WALL_MS);
+    while ours.purge_expired(WALL) == MAX_PURGED_AT_ONCE {}
+    let _ = other.purge_expired(WALL);
 
     assert_consistent(ours);
     assert!(records.is_empty() || other.root() == ours.root(), "the stores are not equal");
@@ -258,7 +262,7 @@ fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
     let asking = Exchange::initiate(
         member.clone(),
         initiator,
-        WALL_MS,
+        WALL,
         ExchangeKind::default(),
         KnownToHave::default(),
     );
@@ -271,8 +275,7 @@ fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
         let mut input = &turn[..];
         while !input.is_empty() {
             let message = Message::read(&mut input).expect("a side reads what the other writes");
-            let next =
-                listener.exchange.receive(listener.store, message, Fresh::IN_A_TEST, WALL_MS);
+            let next = listener.exchange.receive(listener.store, message, Fresh::IN_A_TEST, WALL);
             if next.expect("neither side is refused") == Next::Over {
                 return;
             }

@@ -173,9 +173,8 @@ fn is_allowed_name(host: &[u8], allowed_names: &[String]) -> bool {
 
 #[inline]
 fn has_name(host: &[u8], name: &[u8]) -> bool {
-    let (sent, port) = match host.split_at_checked(name.len()) {
-        Some((sent, port @ [] | [b':', port @ ..])) => (sent, port),
-        _ => return false,
+    let Some((sent, port @ [] | [b':', port @ ..])) = host.split_at_checked(name.len()) else {
+        return false;
     };
 
     // Nearly all clients send the usual case, which is quicker to compare.

@@ -1,6 +1,6 @@
 //! The fields of the log line for a write or deletion of a key under a prefix of `LOG_CHANGES`.
 
-use crate::core::store::{Entry, LocalChange, Version};
+use crate::core::store::{Entry, LocalChange, Timestamp, Version};
 use crate::text::encoding::{base64, leading_text};
 use crate::text::log_fields::LogValue::{self, Number, Text, Word};
 
@@ -12,38 +12,37 @@ type AddField<'a> = &'a mut dyn FnMut(&str, LogValue<'_>);
 
 /// Adds the fields of a change. `previous` is the version of the key's change before it.
 pub fn describe(add: AddField<'_>, change: &LocalChange<'_>, previous: Option<Version>) {
-    let &LocalChange { old, new, now_ms, .. } = change;
+    let &LocalChange { old, new, now, .. } = change;
     add("key", Text(new.key()));
     add("version", Word(&new.version));
 
     if let Some(previous) = previous {
         add("previous", Word(&previous));
     }
-    add_value(add, "new", new, now_ms);
+    add_value(add, "new", new, now);
     if let Some(old) = old {
-        add_value(add, "old", old, now_ms);
+        add_value(add, "old", old, now);
     }
 }
 
 /// Adds the entry's value and time to live, in fields whose names begin with `name`. Adds nothing
 /// for a tombstone.
-fn add_value(add: AddField<'_>, name: &str, entry: &Entry, now_ms: u64) {
+fn add_value(add: AddField<'_>, name: &str, entry: &Entry, now: Timestamp) {
     let Some(value) = entry.value() else { return };
 
-    match leading_text(value, MAX_VALUE_BYTES) {
-        Some(text) => add(name, Text(text)),
-        None => {
-            let mut encoded = String::new();
-            base64::encode(&mut encoded, &value[..value.len().min(MAX_VALUE_BYTES)]);
-            add(&format!("{name}_base64"), Text(&encoded));
-        }
+    if let Some(text) = leading_text(value, MAX_VALUE_BYTES) {
+        add(name, Text(text));
+    } else {
+        let mut encoded = String::new();
+        base64::encode(&mut encoded, &value[..value.len().min(MAX_VALUE_BYTES)]);
+        add(&format!("{name}_base64"), Text(&encoded));
     }
 
     if value.len() > MAX_VALUE_BYTES {
         add(&format!("{name}_cut_from"), Number(value.len() as u64));
     }
-    if let Some(expires_ms) = entry.value_expires_ms() {
-        let left_ms = expires_ms.saturating_sub(now_ms);
+    if let Some(expires_at) = entry.value_expiry() {
+        let left_ms = expires_at.ms_since(now);
         add(&format!("{name}_ttl"), Word(&format_args!("{left_ms}ms")));
     }
 }
@@ -56,7 +55,12 @@ mod tests {
     fn fields_of(value: &[u8]) -> String {
         let mut line = String::new();
         let add: AddField<'_> = &mut |name, value| LogFormat::Logfmt.add(&mut line, name, value);
-        add_value(add, "old", &Entry::lasting("k", Version::new(1, 0, 2), value), 0);
+        add_value(
+            add,
+            "old",
+            &Entry::lasting("k", Version::new(Timestamp::from_unix_ms(1), 0, 2), value),
+            Timestamp::BEGINNING,
+        );
         line
     }
 

@@ -17,7 +17,7 @@
 use crate::api::pod_names::PodNames;
 use crate::api::position::{Position, latest_change_per_key};
 use crate::api::representation::{KeyState, Representation};
-use crate::core::store::{Change, Scope, Store};
+use crate::core::store::{Change, Scope, Store, Timestamp, WallTime};
 use crate::text::body::NeedsMemory;
 use crate::text::encoding::Sink;
 
@@ -93,9 +93,9 @@ impl Feed {
         names: &PodNames,
         out: &mut String,
         room: usize,
-        wall_ms: u64,
+        wall: WallTime,
     ) -> Result<FeedStep, NeedsMemory> {
-        let events = &mut EventWriter { out, room, names, now_ms: store.cluster_time_ms(wall_ms) };
+        let events = &mut EventWriter { out, room, names, now: store.cluster_time(wall) };
 
         let has_lost_changes = store.changes.since(self.seen, &self.scope).is_none();
         if self.is_reset() || has_lost_changes {
@@ -271,7 +271,7 @@ struct EventWriter<'a> {
     room: usize,
     names: &'a PodNames,
     /// The time from which a key's remaining time to live is counted.
-    now_ms: u64,
+    now: Timestamp,
 }
 
 #[must_use]
@@ -300,7 +300,7 @@ impl EventWriter<'_> {
             writeln!(out, "id: {id}");
         }
         out.push_str("data: ");
-        item.write_json_line(out, self.names, self.now_ms);
+        item.write_json_line(out, self.names, self.now);
         out.push('\n');
         Ok(Fit::Written)
     }

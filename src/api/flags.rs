@@ -8,7 +8,7 @@ use crate::api::decoding::without_byte_order_mark;
 use crate::api::json_input::Json;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::response::{JSON, Response};
-use crate::core::store::{Entry, IndexedStore};
+use crate::core::store::{Entry, IndexedStore, WallTime};
 use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::text::encoding::Sink;
 use crate::text::json;
@@ -42,16 +42,16 @@ pub fn evaluate_all(
     inspect: &dyn Fn(&Entry),
     max_bytes: usize,
     allocate: Allocate<'_>,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> Result<Response, NeedsMemory> {
-    let etag = Some(ETag::of_prefix(store, prefix, wall_ms));
+    let etag = Some(ETag::of_prefix(store, prefix, wall));
     if preconditions.client_has(etag) {
         return Ok(Response::not_modified(etag));
     }
 
     let write = |out: &mut BodyWriter| {
         out.push_str("{\"flags\":[");
-        for (index, entry) in store.values(prefix, None, wall_ms).enumerate() {
+        for (index, entry) in store.values(prefix, None, wall).enumerate() {
             if index > 0 {
                 out.push_str(",");
             }

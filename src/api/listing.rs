@@ -6,7 +6,7 @@
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::request::{Parameters, checked_key, invalid};
 use crate::api::response::{Response, TextFormat};
-use crate::core::store::{Entry, IndexedStore, key_hash};
+use crate::core::store::{Entry, IndexedStore, WallTime, key_hash};
 use crate::core::wire::MAX_KEY_BYTES;
 use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
 use crate::text::encoding::{Sink, percent_encode};
@@ -67,12 +67,12 @@ impl Listing {
         store: IndexedStore<'a>,
         max_bytes: usize,
         bytes_of: &dyn Fn(&Entry) -> usize,
-        wall_ms: u64,
+        wall: WallTime,
     ) -> Page<'a> {
         let mut page = Page { entries: Vec::new(), bytes: 0, has_more: false };
         let max_visited = store.store().entries_visited() + MAX_PAGE_VISITS;
 
-        for entry in self.entries(store, wall_ms) {
+        for entry in self.entries(store, wall) {
             let bytes = page.bytes + bytes_of(entry);
             let is_over_budget = bytes > max_bytes || store.store().entries_visited() > max_visited;
             let is_too_long = is_over_budget && !page.entries.is_empty();
@@ -91,10 +91,10 @@ impl Listing {
     pub fn entries<'a>(
         &'a self,
         store: IndexedStore<'a>,
-        wall_ms: u64,
+        wall: WallTime,
     ) -> impl Iterator<Item = &'a Entry> {
         let after = self.after.as_deref();
-        let mut walk = store.values(&self.prefix, after, wall_ms);
+        let mut walk = store.values(&self.prefix, after, wall);
         let mut finished_folder = after.and_then(|after| self.folder_of(after));
 
         std::iter::from_fn(move || {
@@ -122,8 +122,8 @@ impl Listing {
     }
 
     /// Changes whenever a key with the prefix does, even one in a folder or on another page.
-    fn etag(&self, store: IndexedStore<'_>, wall_ms: u64) -> ETag {
-        let digest = store.digest(&self.prefix, wall_ms);
+    fn etag(&self, store: IndexedStore<'_>, wall: WallTime) -> ETag {
+        let digest = store.digest(&self.prefix, wall);
 
         // The same keys make another list with each separator, which must not share a tag.
         let separator_hash = self.separator.as_deref().map_or(0, key_hash);
@@ -163,15 +163,15 @@ pub fn list(
     format: TextFormat,
     preconditions: &Preconditions,
     allocate: Allocate<'_>,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> Result<Response, NeedsMemory> {
-    let etag = Some(listing.etag(store, wall_ms));
+    let etag = Some(listing.etag(store, wall));
     if let Some(response) = Response::instead_of_read(preconditions, etag) {
         return Ok(response);
     }
 
     let bytes_of = |entry: &Entry| encoded_bytes(listing.name_of(entry));
-    let page = listing.page(store, MAX_PAGE_BYTES, &bytes_of, wall_ms);
+    let page = listing.page(store, MAX_PAGE_BYTES, &bytes_of, wall);
     let write = |out: &mut BodyWriter| match format {
         TextFormat::Plain => write_lines(out, listing, &page),
         TextFormat::Json => write_json(out, listing, &page),
@@ -213,13 +213,13 @@ mod tests {
     use super::*;
     use crate::core::store::{Limits, Store};
 
-    const WALL_MS: u64 = 1_700_000_000_000;
+    const WALL: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 
     fn store(keys: &[impl AsRef<str>]) -> Store {
         let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 1_000_000 };
         let mut store = Store::new(1, 1, limits);
         for key in keys {
-            let _ = store.put(key.as_ref(), Vec::new(), None, WALL_MS);
+            let _ = store.put(key.as_ref(), Vec::new(), None, WALL);
         }
         store
     }
@@ -231,8 +231,7 @@ mod tests {
             allocated = bytes;
             Some(Vec::new())
         };
-        let response =
-            list(store.indexed(), listing, format, &Default::default(), allocate, WALL_MS);
+        let response = list(store.indexed(), listing, format, &Default::default(), allocate, WALL);
 
         let response = response.expect("there is room");
         assert!(response.body.len() <= allocated);
@@ -281,14 +280,14 @@ mod tests {
         let tag = |store: &mut Store| respond(store, &listing, TextFormat::Plain).etag;
 
         let first = tag(&mut store);
-        let _ = store.put("b", Vec::new(), None, WALL_MS);
+        let _ = store.put("b", Vec::new(), None, WALL);
         assert_eq!(tag(&mut store), first);
 
-        let _ = store.put("a/2", Vec::new(), None, WALL_MS);
+        let _ = store.put("a/2", Vec::new(), None, WALL);
         let second = tag(&mut store);
         assert_ne!(second, first);
 
-        assert!(store.delete("a/1", WALL_MS).is_some());
+        assert!(store.delete("a/1", WALL).is_some());
         assert_ne!(tag(&mut store), second);
     }
 }

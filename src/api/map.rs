@@ -21,16 +21,16 @@ pub fn get(
     preconditions: &Preconditions,
     names: &PodNames,
     allocate: Allocate<'_>,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> Result<Response, NeedsMemory> {
     // A single key is the common case, and needs no `Vec`.
     let single;
     let several;
     let found = if let [key] = keys {
-        single = find(store, key, wall_ms);
+        single = find(store, key, wall);
         single.as_slice()
     } else {
-        several = find_several(store, keys, representation, wall_ms);
+        several = find_several(store, keys, representation, wall);
         several.as_slice()
     };
 
@@ -43,11 +43,11 @@ pub fn get(
         return Ok(response);
     }
     if found.is_empty() {
-        return Ok(none_present(store, keys, wall_ms));
+        return Ok(none_present(store, keys, wall));
     }
 
-    let now_ms = store.cluster_time_ms(wall_ms);
-    let write = |out: &mut BodyWriter| representation.write(out, found, names, now_ms);
+    let now = store.cluster_time(wall);
+    let write = |out: &mut BodyWriter| representation.write(out, found, names, now);
     let body = body::build(body::measure(&write), allocate, &write)?;
 
     let media_type = representation.media_type();
@@ -56,8 +56,8 @@ pub fn get(
     let is_default = entry.is_default();
     Ok(Response {
         etag: Some(ETag::Version(entry.version)),
-        ttl_ms: entry.value_expires_ms().map(|expires_ms| expires_ms.saturating_sub(now_ms)),
-        modified_ms: (!is_default).then(|| entry.version.ms()),
+        ttl_ms: entry.value_expiry().map(|expires_at| expires_at.ms_since(now)),
+        modified_at: (!is_default).then(|| entry.version.timestamp()),
         written_by: (!is_default).then(|| entry.version.node()),
         is_default,
         has_tombstone: is_default && store.entry(&keys[0]).is_some(),
@@ -65,8 +65,8 @@ pub fn get(
     })
 }
 
-fn find<'a>(store: &'a Store, key: &'a str, wall_ms: u64) -> Option<KeyState<'a>> {
-    store.find(key, wall_ms).map(|entry| KeyState::present(key, entry))
+fn find<'a>(store: &'a Store, key: &'a str, wall: WallTime) -> Option<KeyState<'a>> {
+    store.find(key, wall).map(|entry| KeyState::present(key, entry))
 }
 
 /// The keys that are present, in the order requested. For a JSON object, whose names have to be
@@ -75,9 +75,9 @@ fn find_several<'a>(
     store: &'a Store,
     keys: &'a [String],
     representation: Representation,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> Vec<KeyState<'a>> {
-    let mut found: Vec<_> = keys.iter().filter_map(|key| find(store, key, wall_ms)).collect();
+    let mut found: Vec<_> = keys.iter().filter_map(|key| find(store, key, wall)).collect();
     if representation.is_object() {
         found.sort_unstable_by(|left, right| left.key.cmp(right.key));
         found.dedup_by_key(|item| item.key);
@@ -116,14 +116,14 @@ pub fn put(
     wall: WallTime,
     observer: Observer<'_>,
 ) -> Response {
-    if !preconditions_hold(store, key, preconditions, wall.ms) {
+    if !preconditions_hold(store, key, preconditions, wall) {
         return failed_precondition(store, preconditions);
     }
 
     let (status, version) = match store.put_observed(key, value, ttl_ms, wall, observer) {
         Put::Created(version) => (201, version),
         Put::Replaced(version) => (204, version),
-        refused => return refusal(store, refused, wall.ms),
+        refused => return refusal(store, refused, wall),
     };
     Response { etag: Some(ETag::Version(version)), ..Response::empty(status) }
 }
@@ -138,7 +138,7 @@ pub fn put_form(
 ) -> Response {
     match store.put_all(form, ttl_ms, wall, observer) {
         Ok(()) => Response::empty(204),
-        Err(refused) => refusal(store, refused, wall.ms),
+        Err(refused) => refusal(store, refused, wall),
     }
 }
 
@@ -150,12 +150,12 @@ pub fn delete(
     wall: WallTime,
     observer: Observer<'_>,
 ) -> Response {
-    if !keys.iter().all(|key| preconditions_hold(store, key, preconditions, wall.ms)) {
+    if !keys.iter().all(|key| preconditions_hold(store, key, preconditions, wall)) {
         return failed_precondition(store, preconditions);
     }
 
     let deleted = store.delete_all(keys, wall, observer);
-    deletion_response(store, keys, deleted, wall.ms)
+    deletion_response(store, keys, deleted, wall)
 }
 
 /// The response to a DELETE of `keys` that has deleted so many of them, or was refused.
@@ -163,13 +163,13 @@ pub fn deletion_response(
     store: &Store,
     keys: &[String],
     deleted: Result<usize, Put>,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> Response {
     match deleted {
-        Ok(0) => nothing_deleted(store, keys, wall_ms),
+        Ok(0) => nothing_deleted(store, keys, wall),
         Ok(_) if keys.len() == 1 => Response::empty(204),
         Ok(count) => Response { deleted: Some(count), ..Response::empty(204) },
-        Err(refused) => refusal(store, refused, wall_ms),
+        Err(refused) => refusal(store, refused, wall),
     }
 }
 
@@ -186,14 +186,14 @@ pub fn describe_undeleted(missing: usize, named: usize, is_store_full: bool) -> 
     format!("{keys} not deleted, and may exist on other pods: repeat the request{place}")
 }
 
-fn nothing_deleted(store: &Store, keys: &[String], wall_ms: u64) -> Response {
+fn nothing_deleted(store: &Store, keys: &[String], wall: WallTime) -> Response {
     // A key that is still present after a deletion can only have a default.
-    if keys.iter().any(|key| store.find(key, wall_ms).is_some()) {
+    if keys.iter().any(|key| store.find(key, wall).is_some()) {
         let reason = "none of these keys is present, except as a default from DEFAULTS_DIR, and \
                       defaults cannot be deleted";
         return Response::problem(404, reason);
     }
-    none_present(store, keys, wall_ms)
+    none_present(store, keys, wall)
 }
 
 /// Deletes all keys with a prefix, or none. Defaults are not affected.
@@ -206,7 +206,7 @@ pub fn delete_prefix(
 ) -> Response {
     let deleted = match delete_in_batches(store, prefix, wall, observer) {
         Ok(deleted) => deleted,
-        Err(refused) => return refusal(store, refused, wall.ms),
+        Err(refused) => return refusal(store, refused, wall),
     };
     let text = match format {
         TextFormat::Plain => format!("{deleted}\n"),
@@ -226,7 +226,7 @@ fn delete_in_batches(
 
     // A deletion fails only if the key's version is the greatest possible, and if any key has that
     // version, the newest does. So the newest goes first: a failure then leaves all keys in place.
-    let values = store.indexed().values(prefix, None, wall.ms).filter(is_written);
+    let values = store.indexed().values(prefix, None, wall).filter(is_written);
     let newest = values.max_by_key(|entry| entry.version);
     let newest_key = newest.map(|entry| entry.key().to_owned());
     let mut deleted = store.delete_all(newest_key.as_slice(), wall, observer)?;
@@ -235,7 +235,7 @@ fn delete_in_batches(
     loop {
         let mut batch = Vec::new();
         let mut batch_bytes = 0;
-        for entry in store.indexed().values(prefix, after.as_deref(), wall.ms).filter(is_written) {
+        for entry in store.indexed().values(prefix, after.as_deref(), wall).filter(is_written) {
             batch.push(entry.key().to_owned());
             batch_bytes += entry.key_bytes().len();
             if batch_bytes >= BATCH_KEY_BYTES {
@@ -257,14 +257,14 @@ fn preconditions_hold(
     store: &Store,
     key: &str,
     preconditions: &Preconditions,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> bool {
     // Most writes are unconditional, and are spared the lookup.
     if preconditions.is_empty() {
         return true;
     }
 
-    let etag = etag_of(store.find(key, wall_ms));
+    let etag = etag_of(store.find(key, wall));
     // For a write, `client_has` is a failure too: `If-None-Match` names states not to overwrite.
     let fails = preconditions.client_is_outdated(etag) || preconditions.client_has(etag);
     !fails
@@ -284,17 +284,17 @@ fn etag_of(entry: Option<&Entry>) -> Option<ETag> {
 
 /// The 404 for absent keys. For a single key it tells of the deletion, while the store knows of
 /// one.
-fn none_present(store: &Store, keys: &[String], wall_ms: u64) -> Response {
+fn none_present(store: &Store, keys: &[String], wall: WallTime) -> Response {
     let mut response = Response::problem(404, "none of these keys is present");
     if let [key] = keys {
-        response.deletion = store.find_deletion(key, wall_ms);
+        response.deletion = store.find_deletion(key, wall);
         response.has_tombstone = store.entry(key).is_some();
     }
     response
 }
 
 /// The 503 or 507 for a write or deletion that the store has refused.
-fn refusal(store: &Store, refused: Put, wall_ms: u64) -> Response {
+fn refusal(store: &Store, refused: Put, wall: WallTime) -> Response {
     match refused {
         Put::Closed => Response::draining(),
         Put::EndOfTime => Response::problem(
@@ -303,7 +303,7 @@ fn refusal(store: &Store, refused: Put, wall_ms: u64) -> Response {
              deleted: use another key",
         ),
         _ => {
-            let account = room::describe(store, wall_ms);
+            let account = room::describe(store, wall);
             Response::problem(507, format_args!("the store is full: {account}"))
         }
     }
@@ -312,17 +312,17 @@ fn refusal(store: &Store, refused: Put, wall_ms: u64) -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::{END_OF_TIME_MS, Limits, Merged, UNOBSERVED, Version};
+    use crate::core::store::{Limits, Merged, Timestamp, UNOBSERVED, Version};
 
     #[test]
     fn a_closed_store_answers_503_before_412_and_404() {
         let mut store =
             Store::new(1, 1, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
-        let _ = store.put("present", Vec::new(), None, 1);
+        let _ = store.put("present", Vec::new(), None, WallTime::from_unix_ms(1));
         store.close_to_writes();
 
         let store = &mut store;
-        let wall = WallTime::from(2);
+        let wall = WallTime::from_unix_ms(2);
         let must_exist = Preconditions::parse(Some("*"), None).unwrap();
         for preconditions in [&Preconditions::default(), &must_exist] {
             for key in ["present", "absent"] {
@@ -341,18 +341,17 @@ mod tests {
 
     #[test]
     fn one_undeletable_key_saves_the_whole_prefix() {
-        const WALL_MS: u64 = 1_700_000_000_000;
+        const WALL: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
         let mut store =
             Store::new(1, 1, Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 });
         for number in 0..500 {
-            let _ = store.put(&format!("a/{number}"), Vec::new(), None, WALL_MS);
+            let _ = store.put(&format!("a/{number}"), Vec::new(), None, WALL);
         }
 
-        let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 2);
-        assert_eq!(store.merge(Entry::lasting("a/last", last, []), WALL_MS), Merged::Taken);
+        let last = Version::new(Timestamp::LAST_VALID, u16::MAX, 2);
+        assert_eq!(store.merge(Entry::lasting("a/last", last, []), WALL), Merged::Taken);
 
-        let response =
-            delete_prefix(&mut store, "a/", TextFormat::Plain, WALL_MS.into(), UNOBSERVED);
+        let response = delete_prefix(&mut store, "a/", TextFormat::Plain, WALL, UNOBSERVED);
         assert_eq!(response.status, 507);
         assert_eq!(store.live(), 501);
     }

@@ -4,7 +4,7 @@
 //! Conditions are checked against the resource's current ETag, which is `None` for an absent key.
 
 use crate::api::position::Position;
-use crate::core::store::{IndexedStore, Version};
+use crate::core::store::{IndexedStore, Version, WallTime};
 use std::fmt::{self, Display};
 use std::time::UNIX_EPOCH;
 
@@ -21,8 +21,8 @@ pub enum ETag {
 
 impl ETag {
     /// A tag that changes whenever a key with the prefix does.
-    pub fn of_prefix(store: IndexedStore<'_>, prefix: &str, wall_ms: u64) -> Self {
-        let digest = store.digest(prefix, wall_ms);
+    pub fn of_prefix(store: IndexedStore<'_>, prefix: &str, wall: WallTime) -> Self {
+        let digest = store.digest(prefix, wall);
         Self::Digest { hash: digest.xor, keys: digest.count as u64 }
     }
 }
@@ -121,10 +121,9 @@ impl Preconditions {
 
     /// An absent key has no time of modification, and so never fails.
     fn fails_if_unmodified_since(&self, current: Option<ETag>) -> bool {
-        match (current, self.unmodified_since_s) {
-            (Some(ETag::Version(version)), Some(since_s)) => version.ms() / 1_000 > since_s,
-            _ => false,
-        }
+        let Some(ETag::Version(version)) = current else { return false };
+        let modified_s = version.timestamp().unix_ms() / 1_000;
+        self.unmodified_since_s.is_some_and(|since_s| modified_s > since_s)
     }
 }
 

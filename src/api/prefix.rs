@@ -10,7 +10,7 @@ use crate::api::position::{Position, latest_change_per_key};
 use crate::api::preconditions::ETag;
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
-use crate::core::store::{Entry, IndexedStore, Scope, Store};
+use crate::core::store::{Entry, IndexedStore, Scope, Store, Timestamp, WallTime};
 use crate::text::body::{self, Allocate, NeedsMemory};
 use crate::text::encoding::{Sink, percent_encode};
 
@@ -51,7 +51,7 @@ impl PrefixQuery {
         limits: SizeLimits,
         names: &PodNames,
         allocate: Allocate<'_>,
-        wall_ms: u64,
+        wall: WallTime,
     ) -> Result<Response, NeedsMemory> {
         let store = indexed.store();
         let position = Position::now(store);
@@ -59,7 +59,7 @@ impl PrefixQuery {
         let bytes_of = |entry: &Entry| {
             self.representation.max_item_bytes(&KeyState::present(entry.key(), entry), names)
         };
-        let page = self.listing.page(indexed, limits.for_several_keys(), &bytes_of, wall_ms);
+        let page = self.listing.page(indexed, limits.for_several_keys(), &bytes_of, wall);
         if page.bytes > limits.response_bytes {
             // The page has a single entry: only the first is included regardless of its size.
             let key = page.entries[0].key();
@@ -72,12 +72,12 @@ impl PrefixQuery {
             Some(last) if page.has_more => self.link_to_page_after(last.key),
             _ => None,
         };
-        let now_ms = store.cluster_time_ms(wall_ms);
+        let now = store.cluster_time(wall);
         Ok(Response {
             etag: Some(ETag::Position(position)),
             has_more: Some(page.has_more),
             next,
-            ..self.response_with(&items, page.bytes, names, allocate, now_ms)?
+            ..self.response_with(&items, page.bytes, names, allocate, now)?
         })
     }
 
@@ -97,7 +97,7 @@ impl PrefixQuery {
         limits: SizeLimits,
         names: &PodNames,
         allocate: Allocate<'_>,
-        wall_ms: u64,
+        wall: WallTime,
     ) -> Result<Option<Response>, NeedsMemory> {
         let Some(base) = self.position_in(store) else { return Ok(None) };
         let Some(changes) = latest_change_per_key(store, base.count, &self.scope()) else {
@@ -133,7 +133,7 @@ impl PrefixQuery {
             etag: Some(ETag::Position(position)),
             has_more: Some(has_more),
             delta_base: Some(base),
-            ..self.response_with(&items, bytes, names, allocate, store.cluster_time_ms(wall_ms))?
+            ..self.response_with(&items, bytes, names, allocate, store.cluster_time(wall))?
         }))
     }
 
@@ -152,12 +152,11 @@ impl PrefixQuery {
         item_bytes: usize,
         names: &PodNames,
         allocate: Allocate<'_>,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Result<Response, NeedsMemory> {
         let bytes = item_bytes + "{}\n".len();
-        let body = body::build(bytes, allocate, &|out| {
-            self.representation.write(out, items, names, now_ms)
-        })?;
+        let body =
+            body::build(bytes, allocate, &|out| self.representation.write(out, items, names, now))?;
         Ok(Response::ok(self.representation.media_type(), body))
     }
 
@@ -194,13 +193,13 @@ mod tests {
 
     #[test]
     fn a_client_goes_on_behind_a_value_that_is_too_long_for_a_response() {
-        const WALL_MS: u64 = 1_700_000_000_000;
+        const WALL: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
         let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 1_000_000 };
         let mut store = Store::new(1, 1, limits);
         let _ = store.changes.watch();
         let known = Some(Position::now(&store));
         for (key, length) in [("a", 100), ("b", 1)] {
-            let _ = store.put(key, vec![b'x'; length], None, WALL_MS);
+            let _ = store.put(key, vec![b'x'; length], None, WALL);
         }
 
         let listing = Listing { limit: 10, ..Listing::default() };
@@ -213,7 +212,7 @@ mod tests {
         let limits = SizeLimits { page_bytes: 50, response_bytes: 50 };
         let names = PodNames::default();
         let poll = |query: &PrefixQuery| {
-            query.changes(&store, limits, &names, &mut |_| Some(Vec::new()), WALL_MS).ok().flatten()
+            query.changes(&store, limits, &names, &mut |_| Some(Vec::new()), WALL).ok().flatten()
         };
 
         let refused = poll(&query).expect("the changes are known");

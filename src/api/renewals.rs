@@ -27,7 +27,7 @@ struct Renewal {
 /// Whether a write only renews the value. Giving a permanent value a time to live is more than
 /// that, or a key could be made to vanish without a trace.
 pub fn is_renewal(&LocalChange { old, new, .. }: &LocalChange<'_>) -> bool {
-    let expires = |entry: &Entry| entry.value_expires_ms().is_some();
+    let expires = |entry: &Entry| entry.value_expiry().is_some();
     old.is_some_and(|old| old.value() == new.value() && expires(old) == expires(new))
 }
 
@@ -61,24 +61,28 @@ impl Renewals {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::store::Timestamp;
 
     fn at(ms: u64) -> Version {
-        Version::new(ms, 0, 2)
+        Version::new(Timestamp::from_unix_ms(ms), 0, 2)
     }
 
     #[test]
     fn a_renewal_keeps_the_value_and_whether_it_expires() {
-        let entry = |value: &[u8], expires_ms| Entry::new("k", at(1), value, expires_ms);
+        let entry = |value: &[u8], expires_at| Entry::new("k", at(1), value, expires_at);
         let renews = |old: Option<Entry>, new| {
             let old = old.as_ref();
-            is_renewal(&LocalChange { replaced: old, old, new: &new, now_ms: 0 })
+            is_renewal(&LocalChange { replaced: old, old, new: &new, now: Timestamp::BEGINNING })
         };
 
         assert!(renews(Some(entry(b"on", None)), entry(b"on", None)));
-        assert!(renews(Some(entry(b"on", Some(5))), entry(b"on", Some(9))));
+        assert!(renews(
+            Some(entry(b"on", Some(Timestamp::from_unix_ms(5)))),
+            entry(b"on", Some(Timestamp::from_unix_ms(9)))
+        ));
 
-        assert!(!renews(Some(entry(b"on", None)), entry(b"on", Some(9))));
-        assert!(!renews(Some(entry(b"on", Some(5))), entry(b"on", None)));
+        assert!(!renews(Some(entry(b"on", None)), entry(b"on", Some(Timestamp::from_unix_ms(9)))));
+        assert!(!renews(Some(entry(b"on", Some(Timestamp::from_unix_ms(5)))), entry(b"on", None)));
         assert!(!renews(Some(entry(b"on", None)), entry(b"off", None)));
         assert!(!renews(None, entry(b"", None)));
     }

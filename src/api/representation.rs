@@ -2,7 +2,7 @@
 
 use crate::api::pod_names::PodNames;
 use crate::api::response::{JSON, NDJSON, OCTET_STREAM};
-use crate::core::store::{Change, ChangeKind, Entry, Store};
+use crate::core::store::{Change, ChangeKind, Entry, Store, Timestamp};
 use crate::text::body::{BodyWriter, measure};
 use crate::text::encoding::Sink;
 use crate::text::json;
@@ -44,11 +44,11 @@ impl Representation {
         out: &mut BodyWriter,
         items: &[KeyState<'_>],
         names: &PodNames,
-        now_ms: u64,
+        now: Timestamp,
     ) {
         if !self.is_object() {
             for item in items {
-                self.write_item(out, item, names, now_ms);
+                self.write_item(out, item, names, now);
             }
             return;
         }
@@ -58,7 +58,7 @@ impl Representation {
             if index > 0 {
                 out.push_str(",");
             }
-            self.write_item(out, item, names, now_ms);
+            self.write_item(out, item, names, now);
         }
         out.push_str("}\n");
     }
@@ -66,19 +66,19 @@ impl Representation {
     /// An upper bound on what an item adds to a body.
     pub(crate) fn max_item_bytes(self, item: &KeyState<'_>, names: &PodNames) -> usize {
         // The earlier the time, the more digits the item's `ttlMs` has.
-        let earliest_ms = 0;
+        let earliest = Timestamp::BEGINNING;
         let separator = if self.is_object() { "," } else { "" };
-        separator.len() + measure(&|out| self.write_item(out, item, names, earliest_ms))
+        separator.len() + measure(&|out| self.write_item(out, item, names, earliest))
     }
 
     #[inline(always)]
-    fn write_item(self, out: &mut BodyWriter, item: &KeyState<'_>, names: &PodNames, now_ms: u64) {
+    fn write_item(self, out: &mut BodyWriter, item: &KeyState, names: &PodNames, now: Timestamp) {
         match self {
             Self::Value => out.push_bytes(item.value().unwrap_or_default()),
             Self::Pairs | Self::PairsIfText => write_pair(out, item),
             Self::Json => item.write_json_member(out),
-            Self::JsonWithMetadata => item.write_json_member_with_metadata(out, names, now_ms),
-            Self::Lines => item.write_json_line(out, names, now_ms),
+            Self::JsonWithMetadata => item.write_json_with_metadata(out, names, now),
+            Self::Lines => item.write_json_line(out, names, now),
         }
     }
 }
@@ -119,11 +119,11 @@ impl<'a> KeyState<'a> {
     }
 
     /// Writes `{"key":…,"value":…,"version":…}` and a newline.
-    pub fn write_json_line(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
+    pub fn write_json_line(&self, out: &mut dyn Sink, names: &PodNames, now: Timestamp) {
         out.push_str("{\"key\":");
         json::string(out, self.key);
         out.push_str(",");
-        self.write_value_and_metadata(out, names, now_ms);
+        self.write_value_and_metadata(out, names, now);
         out.push_str("}\n");
     }
 
@@ -138,14 +138,14 @@ impl<'a> KeyState<'a> {
     }
 
     /// Writes `"KEY":{"value":…,"version":…}`.
-    fn write_json_member_with_metadata(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
+    fn write_json_with_metadata(&self, out: &mut dyn Sink, names: &PodNames, now: Timestamp) {
         json::string(out, self.key);
         out.push_str(":{");
-        self.write_value_and_metadata(out, names, now_ms);
+        self.write_value_and_metadata(out, names, now);
         out.push_str("}");
     }
 
-    fn write_value_and_metadata(&self, out: &mut dyn Sink, names: &PodNames, now_ms: u64) {
+    fn write_value_and_metadata(&self, out: &mut dyn Sink, names: &PodNames, now: Timestamp) {
         match self.value() {
             Some(value) => {
                 out.push_str("\"value\":");
@@ -156,19 +156,19 @@ impl<'a> KeyState<'a> {
         }
 
         if let Some(entry) = self.entry {
-            write_metadata(out, entry, names, now_ms);
+            write_metadata(out, entry, names, now);
         }
     }
 }
 
-fn write_metadata(out: &mut dyn Sink, entry: &Entry, names: &PodNames, now_ms: u64) {
+fn write_metadata(out: &mut dyn Sink, entry: &Entry, names: &PodNames, now: Timestamp) {
     let version = entry.written_version();
     write!(out, ",\"version\":\"{version}\"");
 
     if entry.is_default() {
         out.push_str(",\"default\":true");
     } else {
-        write!(out, ",\"modifiedMs\":{}", version.ms());
+        write!(out, ",\"modifiedMs\":{}", version.timestamp().unix_ms());
         if let Some(pod) = names.get(version.node()) {
             out.push_str(",\"pod\":\"");
             out.push_str(pod);
@@ -178,8 +178,8 @@ fn write_metadata(out: &mut dyn Sink, entry: &Entry, names: &PodNames, now_ms: u
     }
 
     // A tombstone has no time to live to report.
-    if let (Some(_value), Some(expires_ms)) = (entry.value(), entry.value_expires_ms()) {
-        write!(out, ",\"ttlMs\":{}", expires_ms.saturating_sub(now_ms));
+    if let (Some(_value), Some(expires_at)) = (entry.value(), entry.value_expiry()) {
+        write!(out, ",\"ttlMs\":{}", expires_at.ms_since(now));
     }
 }
 
@@ -193,12 +193,12 @@ mod tests {
     fn bodies_are_measured_exactly_and_items_are_never_underestimated() {
         use Representation::{Json, JsonWithMetadata, Lines, Pairs, Value};
 
-        let version = Version::new(1, 2, 3);
+        let version = Version::new(Timestamp::from_unix_ms(1), 2, 3);
         let names = PodNames::new(version.node(), Some("pod-1"));
         let mut entries = vec![None, Some(Entry::tombstone("", version))];
         for value in [&b""[..], b"text\n\t\0", "é\u{2029}€".as_bytes(), b"\xff\0a", &[1; 1000]] {
-            for expires_ms in [None, Some(1005)] {
-                entries.push(Some(Entry::new("", version, value, expires_ms)));
+            for expires_at in [None, Some(Timestamp::from_unix_ms(1005))] {
+                entries.push(Some(Entry::new("", version, value, expires_at)));
             }
         }
 
@@ -206,7 +206,9 @@ mod tests {
             let key = "a\"b\\c\nd\u{1}\u{7f}é🦀\u{2028}";
             let item = KeyState { key, entry: entry.as_ref(), has_expired: true };
             for form in [Value, Pairs, Json, JsonWithMetadata, Lines] {
-                let write = |out: &mut BodyWriter| form.write(out, &[item, item], &names, 1000);
+                let write = |out: &mut BodyWriter| {
+                    form.write(out, &[item, item], &names, Timestamp::from_unix_ms(1000))
+                };
                 let measured = measure(&write);
                 let body = build(measured, &mut |_| Some(Vec::new()), &write).unwrap();
 

@@ -1,7 +1,7 @@
 //! The account of the map's room that a 507, the log, `check`, `du` and the status page all give:
 //! what takes the room, and which step frees some now.
 
-use crate::core::store::{Contact, Store, TtlSource};
+use crate::core::store::{Contact, Store, TtlSource, WallTime};
 use crate::text::encoding::{Sink, format_key_count};
 use crate::text::units::{readable_duration, readable_size};
 
@@ -14,10 +14,10 @@ pub const ROOM_HEADER: &str = "Room";
 const NOTABLE_DIVISOR: u64 = 10;
 
 /// The account, if the map is nearly full. That alone is no problem.
-pub fn describe_if_nearly_full(store: &Store, wall_ms: u64) -> Option<String> {
+pub fn describe_if_nearly_full(store: &Store, wall: WallTime) -> Option<String> {
     let max_bytes = store.size().max_bytes;
     let is_nearly_full = store.bytes() >= max_bytes - max_bytes / NOTABLE_DIVISOR;
-    is_nearly_full.then(|| describe(store, wall_ms))
+    is_nearly_full.then(|| describe(store, wall))
 }
 
 /// What takes the room.
@@ -37,7 +37,7 @@ pub fn describe_use(store: &Store) -> String {
 }
 
 /// The account, in one line.
-pub fn describe(store: &Store, wall_ms: u64) -> String {
+pub fn describe(store: &Store, wall: WallTime) -> String {
     let size = store.size();
     let excess_bytes = store.bytes().saturating_sub(size.max_bytes);
     let needed_bytes = excess_bytes + size.max_bytes / NOTABLE_DIVISOR;
@@ -48,15 +48,15 @@ pub fn describe(store: &Store, wall_ms: u64) -> String {
         write!(text, "delete large values (up to {}), or ", readable_size(freeable_bytes));
     }
     if size.tombstone_bytes >= needed_bytes {
-        write_step_for_tombstones(&mut text, store, wall_ms);
+        write_step_for_tombstones(&mut text, store, wall);
     } else if freeable_bytes < needed_bytes && store.bytes() >= needed_bytes {
         text += "delete keys and then ";
-        write_step_for_tombstones(&mut text, store, wall_ms);
+        write_step_for_tombstones(&mut text, store, wall);
     }
     text + "raise MAX_STORE_BYTES and the memory limit (see gossip-sidecar sizing)"
 }
 
-fn write_step_for_tombstones(text: &mut String, store: &Store, wall_ms: u64) {
+fn write_step_for_tombstones(text: &mut String, store: &Store, wall: WallTime) {
     let ttl = readable_duration(store.expiry.ttl_ms());
 
     let is_longer = |ttl_source: &TtlSource| ttl_source.ttl_ms > store.expiry.own_ttl_ms();
@@ -69,7 +69,7 @@ fn write_step_for_tombstones(text: &mut String, store: &Store, wall_ms: u64) {
     let wait = match ttl_source.contact {
         Contact::Answers => return text.push_str(", or "),
         Contact::Silent { until_ms } => {
-            readable_duration(until_ms.saturating_sub(store.uptime_ms(wall_ms)))
+            readable_duration(until_ms.saturating_sub(store.uptime_ms(wall)))
         }
         Contact::ReportedSilent => "up to 1 h".to_owned(),
     };
@@ -84,26 +84,26 @@ mod tests {
     use super::*;
     use crate::core::store::Limits;
 
-    const NOW_MS: u64 = 1_700_000_000_000;
+    const WALL: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
     const RAISE: &str = "raise MAX_STORE_BYTES and the memory limit (see gossip-sidecar sizing)";
 
     fn full_store(value_bytes: usize) -> Store {
         let limits = Limits { max_store_bytes: 10_240, tombstone_ttl_ms: 600_000 };
         let mut store = Store::new(1, 1, limits);
         for number in 0..100 {
-            let _ = store.put(&format!("{number:04}"), vec![0; value_bytes], None, NOW_MS);
+            let _ = store.put(&format!("{number:04}"), vec![0; value_bytes], None, WALL);
         }
         store
     }
 
     fn delete_all(store: &mut Store) {
         for number in 0..100 {
-            store.delete(&format!("{number:04}"), NOW_MS);
+            store.delete(&format!("{number:04}"), WALL);
         }
     }
 
     fn steps(store: &Store) -> String {
-        let text = describe(store, NOW_MS);
+        let text = describe(store, WALL);
         text.split_once("; to make room, ").expect("there is always a step").1.to_owned()
     }
 
@@ -123,7 +123,7 @@ mod tests {
         let freeable_bytes = store.totals().freeable_bytes();
         delete_all(&mut store);
         assert_eq!(before - store.bytes(), freeable_bytes);
-        assert_eq!(describe_if_nearly_full(&store, NOW_MS), None);
+        assert_eq!(describe_if_nearly_full(&store, WALL), None);
     }
 
     #[test]
@@ -131,7 +131,7 @@ mod tests {
         let mut store = full_store(1);
         delete_all(&mut store);
 
-        assert!(describe_if_nearly_full(&store, NOW_MS).is_some());
+        assert!(describe_if_nearly_full(&store, WALL).is_some());
         assert_eq!(
             describe_use(&store),
             "the map takes 99 % of MAX_STORE_BYTES (10.0 KiB): 0 B for the values of 0 keys, and \
@@ -147,7 +147,7 @@ mod tests {
     fn a_pod_whose_longer_setting_applies_is_named() {
         let mut store = full_store(1);
         delete_all(&mut store);
-        store.note_time(NOW_MS, 0);
+        store.note_time(WALL, 0);
 
         let mut ttl_source =
             TtlSource { ttl_ms: 7_200_000, pod: [10, 0, 0, 7].into(), contact: Contact::Answers };

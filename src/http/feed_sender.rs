@@ -12,7 +12,7 @@ use crate::http::connection::{HttpConnection, Unsent};
 use crate::http::pause::Pause;
 use crate::http::watch::{Watch, Watched};
 use crate::node::memory::NoMemory;
-use crate::node::{Counter, Node, wall_ms};
+use crate::node::{Counter, Node, wall_time};
 use crate::sys::limiter::{Limiter, MAX_LINES_A_MINUTE};
 use crate::text::body::NeedsMemory;
 use std::sync::Arc;
@@ -206,7 +206,7 @@ impl FeedSender {
         node.keep_changes(&mut store);
         let step = match &mut self.feed {
             Some(feed) => {
-                feed.write_next(&mut store, &node.pod_names(), events, room, wall_ms())?
+                feed.write_next(&mut store, &node.pod_names(), events, room, wall_time())?
             }
             None => FeedStep::UpToDate { seen: store.changes.count() },
         };

@@ -15,7 +15,7 @@ use crate::http::connection::HttpConnection;
 use crate::http::pause::{Interrupt, Pause, TimeSlice};
 use crate::http::request::RequestWait;
 use crate::http::watch::{Watch, Watched};
-use crate::node::{LockedStore, Node, wall_ms};
+use crate::node::{LockedStore, Node, wall_time};
 use crate::text::body::NeedsMemory;
 use std::sync::Arc;
 
@@ -105,14 +105,12 @@ impl<'r> ReadHandler<'r> {
             let allocate =
                 &mut |bytes| if bytes <= max_bytes { reader.try_allocate(bytes) } else { None };
             let names = node.pod_names();
-            let wall_ms = store.noted_wall_ms();
-            api::get(&store, keys, representation, preconditions, &names, allocate, wall_ms)
-                .or_else(|NeedsMemory { bytes }| {
-                    if bytes > max_bytes {
-                        return Ok(too_large(bytes, max_bytes));
-                    }
-                    Err(ReadAgain::WithMemory { bytes })
-                })
+            let wall = store.noted_wall();
+            match api::get(&store, keys, representation, preconditions, &names, allocate, wall) {
+                Ok(response) => Ok(response),
+                Err(NeedsMemory { bytes }) if bytes > max_bytes => Ok(too_large(bytes, max_bytes)),
+                Err(NeedsMemory { bytes }) => Err(ReadAgain::WithMemory { bytes }),
+            }
         };
 
         if labels.is_empty() {
@@ -144,7 +142,7 @@ impl<'r> ReadHandler<'r> {
             reader.time_slice.allow(|| is_long_page(store.indexed(), listing))?;
 
             let allocate = &mut |bytes| reader.try_allocate(bytes);
-            Ok(api::list(store.indexed(), listing, format, preconditions, allocate, wall_ms())?)
+            Ok(api::list(store.indexed(), listing, format, preconditions, allocate, wall_time())?)
         })
     }
 
@@ -203,7 +201,7 @@ impl<'r> ReadHandler<'r> {
         if is_blocking {
             // There is no delta if the client has no position, or if the store has forgotten the
             // changes since then. The client gets a page instead.
-            let delta = query.changes(&store, limits, &names, allocate, wall_ms());
+            let delta = query.changes(&store, limits, &names, allocate, wall_time());
             if let Some(result) = delta.transpose() {
                 return Ok(result?);
             }
@@ -213,7 +211,7 @@ impl<'r> ReadHandler<'r> {
         }
 
         time_slice.allow(|| is_long_page(store.indexed(), &query.listing))?;
-        Ok(query.page(store.indexed(), limits, &names, allocate, wall_ms())?)
+        Ok(query.page(store.indexed(), limits, &names, allocate, wall_time())?)
     }
 
     /// Evaluates one feature flag.
@@ -227,7 +225,7 @@ impl<'r> ReadHandler<'r> {
                 return Ok(flags::starting());
             };
 
-            let entry = store.find(&key, wall_ms());
+            let entry = store.find(&key, wall_time());
             if let Some(flag) = entry {
                 node.flag_warnings.check(flag);
             }
@@ -256,7 +254,7 @@ impl<'r> ReadHandler<'r> {
                 &|flag| node.flag_warnings.check(flag),
                 node.config.max_response_bytes(),
                 &mut |bytes| reader.try_allocate(bytes),
-                wall_ms(),
+                wall_time(),
             )?)
         })
     }
@@ -335,7 +333,8 @@ pub fn has_many_keys(
     after: Option<&str>,
     limit: usize,
 ) -> bool {
-    limit > SHORT_READ_KEYS && store.values(prefix, after, wall_ms()).nth(SHORT_READ_KEYS).is_some()
+    limit > SHORT_READ_KEYS
+        && store.values(prefix, after, wall_time()).nth(SHORT_READ_KEYS).is_some()
 }
 
 fn too_large(bytes: usize, max_bytes: usize) -> Response {
@@ -374,7 +373,7 @@ fn lock_for_keys<'a>(node: &'a Node, keys: &[String]) -> StoreForKeys<'a> {
     let store = node.store();
     let is_own = |key| store.entry(key).is_some_and(|entry| entry.version.node() == store.node());
     let has_arrived =
-        |key| store.has_stored_value(key, wall_ms()) && (!needs_own_write || is_own(key));
+        |key| store.has_stored_value(key, wall_time()) && (!needs_own_write || is_own(key));
 
     let may_lack_key = keys.iter().any(|key| !has_arrived(key));
     StoreForKeys { store, may_lack_key }

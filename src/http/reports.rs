@@ -6,7 +6,7 @@
 use crate::api::response::PLAIN_TEXT;
 use crate::api::{Head, ProblemKind, Response, TextFormat, room};
 use crate::core::wire::MapStatus;
-use crate::node::{self, Node, wall_ms};
+use crate::node::{self, Node, wall_time};
 use std::sync::atomic::Ordering::Relaxed;
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -61,7 +61,7 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
 }
 
 fn note_on_room(node: &Node) -> Option<String> {
-    room::describe_if_nearly_full(&node.store(), wall_ms())
+    room::describe_if_nearly_full(&node.store(), wall_time())
 }
 
 pub fn metrics(node: &Node) -> Response {

@@ -11,7 +11,7 @@ use crate::config::VERSION;
 use crate::http::connection::HttpConnection;
 use crate::http::pause::{Interrupt, Pause, TimeSlice};
 use crate::http::reads::lock_if_arrived;
-use crate::node::{self, LockedStore, Node, wall_ms};
+use crate::node::{self, LockedStore, Node, wall_time};
 use crate::sys::sync::lock;
 
 pub fn respond(
@@ -44,7 +44,7 @@ fn begin(out: &mut String, node: &Node, view: &View) {
     let not_ready = node.not_ready_reason();
 
     let store = node.store();
-    let room = room::describe_if_nearly_full(&store, wall_ms());
+    let room = room::describe_if_nearly_full(&store, wall_time());
     let overview = Overview {
         pod: node.config.pod_name.as_deref().unwrap_or_default(),
         node: store.node(),
@@ -71,11 +71,11 @@ fn write_sections(out: &mut String, node: &Node, view: &View) -> Result<(), Paus
         View::List(listing) => {
             let mut store = lock_indexed(node)?;
             let indexed = store.as_mut().map(|store| store.indexed());
-            page::write_list(out, listing, indexed, &node.pod_names(), wall_ms());
+            page::write_list(out, listing, indexed, &node.pod_names(), wall_time());
         }
         View::Key(key) => {
             let store = lock_if_arrived(node, std::slice::from_ref(key));
-            page::write_key(out, key, store.as_deref(), &node.pod_names(), wall_ms());
+            page::write_key(out, key, store.as_deref(), &node.pod_names(), wall_time());
         }
     }
     Ok(())
@@ -83,11 +83,11 @@ fn write_sections(out: &mut String, node: &Node, view: &View) -> Result<(), Paus
 
 fn write_front(out: &mut String, node: &Node) -> Result<(), Pause> {
     let mut store = lock_indexed(node)?;
-    page::write_top_level(out, store.as_mut().map(|store| store.indexed()), wall_ms());
+    page::write_top_level(out, store.as_mut().map(|store| store.indexed()), wall_time());
     drop(store);
 
     let store = lock_with_latest_writes(node)?;
-    page::write_latest(out, store.as_deref(), &node.pod_names(), wall_ms());
+    page::write_latest(out, store.as_deref(), &node.pod_names(), wall_time());
     drop(store);
 
     let state = node.state();

@@ -2,8 +2,7 @@
 //! *member* is an address at which this node contacts a peer.
 
 use crate::api::TextFormat;
-use crate::core::gossip::group;
-use crate::core::gossip::{Member, Members, ReplicaCount, Replication};
+use crate::core::gossip::{Member, Members, ReplicaCount, Replication, group};
 use crate::text::json;
 
 /// The most peers that a message names.

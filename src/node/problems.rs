@@ -7,7 +7,7 @@
 use super::members::join_abridged;
 use super::memory::Shortage;
 use super::room::describe_larger_pod;
-use super::state::{Node, wall_ms};
+use super::state::{Node, wall_time};
 use super::warnings::{describe_missing_keys, describe_offset, describe_proxy};
 use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
@@ -24,7 +24,7 @@ const MAX_NONE_READY_MS: u64 = 5 * 60_000;
 /// The current problems of the node.
 pub fn problems(node: &Node) -> ProblemList {
     let store = node.store();
-    let clock_fault = ClockFault::find(&node.state().members, &store, wall_ms());
+    let clock_fault = ClockFault::find(&node.state().members, &store, wall_time());
     drop(store);
 
     let lack_of_room = find_lack_of_room(node);
@@ -62,12 +62,12 @@ fn find_lack_of_room(node: &Node) -> Option<Symptom> {
         let seen = "records from peers are refused, so this pod lacks writes that other pods have";
         return Some(Symptom::Special {
             seen: seen.into(),
-            remedy: room::describe(&store, wall_ms()),
+            remedy: room::describe(&store, wall_time()),
         });
     }
 
     let seen = node.incidents.current(ProblemKind::Full, node.uptime_ms())?;
-    let remedy = room::describe_if_nearly_full(&store, wall_ms()).unwrap_or_else(|| {
+    let remedy = room::describe_if_nearly_full(&store, wall_time()).unwrap_or_else(|| {
         room::describe_use(&store)
             + "; so there is room now, unless that write was larger than the rest"
     });
@@ -471,10 +471,10 @@ mod tests {
         const DAY_MS: u64 = 86_400_000;
         let node = lone_pod();
 
-        node.store().proof.watermarks.raise(wall_ms() + 5_000 * DAY_MS);
+        node.store().proof.watermarks.raise((wall_time() + 5_000 * DAY_MS).uncorrected());
         assert_eq!(problems(&node).text(), "");
 
-        node.store().proof.watermarks.raise(wall_ms() + 30 * DAY_MS);
+        node.store().proof.watermarks.raise((wall_time() + 30 * DAY_MS).uncorrected());
         let text = problems(&node).text();
         assert!(text.starts_with("# clock_offset: ") && text.contains("within 30 days"), "{text}");
     }

@@ -7,7 +7,7 @@
 //! condition variable. The front waiter wakes them all at once when it has had its turn.
 
 use super::workers::Workers;
-use crate::core::store::{Store, Urgency, WatcherId};
+use crate::core::store::{Store, Timestamp, Urgency, WatcherId};
 use crate::sys::sync::lock;
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -24,7 +24,7 @@ pub struct SharedStore {
     snapshot_thread: OnceLock<Thread>,
     /// The thread that purges expired values, and the earliest expiry that it knows of.
     purging_thread: OnceLock<Thread>,
-    planned_expiry_ms: AtomicU64,
+    planned_expiry: AtomicU64,
 }
 
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl SharedStore {
             workers: Arc::default(),
             snapshot_thread: OnceLock::new(),
             purging_thread: OnceLock::new(),
-            planned_expiry_ms: AtomicU64::new(u64::MAX),
+            planned_expiry: AtomicU64::new(Timestamp::INFINITY.unix_ms()),
         }
     }
 
@@ -117,8 +117,8 @@ impl<'a> LockedStore<'a> {
     pub fn plan_purge(&self) {
         self.shared.purging_thread.get_or_init(std::thread::current);
 
-        let expiry_ms = self.first_watched_expiry_ms().unwrap_or(u64::MAX);
-        self.shared.planned_expiry_ms.store(expiry_ms, Relaxed);
+        let expiry = self.first_watched_expiry().unwrap_or(Timestamp::INFINITY);
+        self.shared.planned_expiry.store(expiry.unix_ms(), Relaxed);
     }
 
     /// Unlocks the store, and wakes the watchers that its changes concern.
@@ -137,8 +137,8 @@ impl<'a> LockedStore<'a> {
         let Some(mut store) = self.store.take() else { return Vec::new() };
         let watchers = store.changes.take_woken();
         let is_saving_more_urgent = store.urgency() > self.urgency_before;
-        let is_expiry_unplanned = store.first_watched_expiry_ms().is_some_and(|expiry_ms| {
-            expiry_ms < shared.planned_expiry_ms.fetch_min(expiry_ms, Relaxed)
+        let is_expiry_unplanned = store.first_watched_expiry().is_some_and(|expiry| {
+            expiry.unix_ms() < shared.planned_expiry.fetch_min(expiry.unix_ms(), Relaxed)
         });
 
         // Threads are woken only after this, so that they find the store unlocked.
@@ -182,7 +182,7 @@ impl DerefMut for LockedStore<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::Limits;
+    use crate::core::store::{Limits, WallTime};
     use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
     use std::time::Duration;
 
@@ -199,7 +199,7 @@ mod tests {
             for held_micros in [0, 1, 0] {
                 let mut store = lock(shared);
                 has_slept.fetch_or(store.owes_sleepers, SeqCst);
-                let _ = store.put("key", Vec::new(), None, 1);
+                let _ = store.put("key", Vec::new(), None, WallTime::from_unix_ms(1));
                 std::thread::sleep(Duration::from_micros(held_micros));
             }
         };

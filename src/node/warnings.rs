@@ -188,18 +188,14 @@ impl DroppedKeys {
 
 /// What the log and the problem `keys_missing` say about a degraded node.
 pub fn describe_missing_keys(cause: DegradedCause) -> String {
+    use DegradedCause::*;
+
     let circumstance = match cause {
-        DegradedCause::UnreachedPod => {
-            "by a timeout while another pod was listed in DNS but had not sent the map"
-        }
-        DegradedCause::UnreadFiles => "while another pod could not read its SNAPSHOT_FILE",
-        DegradedCause::MissedPod => {
-            "without copying the map from a pod that was serving, or that has left since"
-        }
-        DegradedCause::SilentDns => "by a timeout while DNS did not answer",
-        DegradedCause::Inherited => {
-            "after copying its keys from a pod or file that may have lacked some"
-        }
+        UnreachedPod => "by a timeout while another pod was listed in DNS but had not sent the map",
+        UnreadFiles => "while another pod could not read its SNAPSHOT_FILE",
+        MissedPod => "without copying the map from a pod that was serving, or that has left since",
+        SilentDns => "by a timeout while DNS did not answer",
+        Inherited => "after copying its keys from a pod or file that may have lacked some",
     };
     format!("keys may be missing: this pod became ready {circumstance}")
 }

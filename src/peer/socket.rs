@@ -78,7 +78,8 @@ pub struct PeerSocket {
 /// How far the current exchange has come.
 pub struct ExchangeProgress {
     pub timeouts: ExchangeTimeouts,
-    first_line_awaited_since_ms: u64,
+    /// Since when the peer's first line has been awaited.
+    awaited_since_ms: u64,
     pub received_bytes: u64,
     /// Whether the peer has sent a whole line that cannot be a replay.
     has_first_line: bool,
@@ -87,12 +88,7 @@ pub struct ExchangeProgress {
 impl ExchangeProgress {
     pub fn new(now_ms: u64) -> Self {
         let timeouts = ExchangeTimeouts::new(now_ms);
-        Self {
-            timeouts,
-            first_line_awaited_since_ms: now_ms,
-            received_bytes: 0,
-            has_first_line: false,
-        }
+        Self { timeouts, awaited_since_ms: now_ms, received_bytes: 0, has_first_line: false }
     }
 }
 
@@ -269,7 +265,7 @@ impl PeerSocket {
 /// Deadlines.
 impl PeerSocket {
     pub fn restart_first_line_timeout(&mut self) {
-        self.progress.first_line_awaited_since_ms = self.node.uptime_ms();
+        self.progress.awaited_since_ms = self.node.uptime_ms();
     }
 
     pub fn note_first_line(&mut self) {
@@ -288,7 +284,7 @@ impl PeerSocket {
         };
 
         if self.is_unproven_caller {
-            self.progress.first_line_awaited_since_ms + stall_ms
+            self.progress.awaited_since_ms + stall_ms
         } else {
             self.progress.timeouts.deadline_ms(since_ms, stall_ms)
         }
@@ -382,12 +378,11 @@ impl PeerSocket {
 
     /// Says which limit was reached. Only silence counts as [`ErrorKind::TimedOut`].
     fn deadline_error(&self, since_ms: u64, now_ms: u64) -> io::Error {
-        let ExchangeProgress { timeouts, has_first_line, first_line_awaited_since_ms, .. } =
-            self.progress;
+        let ExchangeProgress { timeouts, has_first_line, awaited_since_ms, .. } = self.progress;
         let deadline_ms = self.deadline_ms(since_ms);
 
         if !has_first_line {
-            timed_out("no answer within", deadline_ms.saturating_sub(first_line_awaited_since_ms))
+            timed_out("no answer within", deadline_ms.saturating_sub(awaited_since_ms))
         } else if timeouts.is_trickling(now_ms) {
             io::Error::other(format!("too slow: only a trickle after {} bytes", timeouts.bytes()))
         } else {

@@ -1,7 +1,7 @@
 //! Digests are sent truncated to 32 bits, so two different stores can look equal. Each exchange
 //! salts them anew, which keeps such stores from looking equal for ever.
 
-use crate::support::{WALL_MS, contents, exchange, store_with, value, values};
+use crate::support::{NOW, WALL, contents, exchange, store_with, value, values};
 use gossip_sidecar::internals::core::store::{Item, Store, Version, key_hash};
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ fn colliding_versions(key: &str, truncate: impl Fn(u64) -> u32) -> [Version; 2] 
     let hash = key_hash(key);
     let mut by_truncated = HashMap::new();
     for number in 0..VERSIONS_SEARCHED {
-        let version = Version::new(WALL_MS - 7_200_000 + number, 0, 9);
+        let version = Version::new(NOW - 7_200_000 + number, 0, 9);
         let truncated = truncate(Item { hash, version }.fingerprint());
         if let Some(earlier) = by_truncated.insert(truncated, version) {
             return [earlier, version];
@@ -46,7 +46,7 @@ fn the_salt_tells_apart_digests_that_truncation_alone_would_not() {
             assert_ne!(difference, 0);
             assert_eq!(truncate(difference), 0);
 
-            assert!(exchange(&mut initiator, &mut responder, WALL_MS).initiator.is_complete());
+            assert!(exchange(&mut initiator, &mut responder, WALL).initiator.is_complete());
             assert_eq!(contents(&initiator), contents(&responder), "{key}");
         }
     }

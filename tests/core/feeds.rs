@@ -14,11 +14,11 @@ use gossip_sidecar::internals::api::{
     ETag, Feed, FeedStep, Listing, Position, PrefixQuery, Representation, Response, SizeLimits,
 };
 use gossip_sidecar::internals::core::store::{
-    Defaults, Limits, Merged, Scope, Sleeper, Store, Topic, WakeAt,
+    Defaults, Limits, Merged, Scope, Sleeper, Store, Topic, WakeAt, WallTime,
 };
 use std::collections::BTreeMap;
 
-const START_MS: u64 = 1_700_000_000_000;
+const START: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 const PREFIXES: [&str; 4] = ["", "a/", "b/", "a/1"];
 const ACTIONS: usize = 150;
 /// Arguments of [`Subscriber::step`]: whether the connection is lost after some of the events.
@@ -47,7 +47,7 @@ type Map = BTreeMap<String, String>;
 
 struct Cluster {
     rng: Rng,
-    wall_ms: u64,
+    wall: WallTime,
     /// The store that the clients follow.
     store: Store,
     /// The source of records from another node.
@@ -119,7 +119,7 @@ impl Cluster {
         let key =
             |number| format!("{}/{}{}", ["a", "b"][number % 2], number / 2, "x".repeat(length));
         let keys = (0..rng.usize(2..16)).map(key).collect();
-        Self { rng, wall_ms: START_MS, store: store(1), other: store(2), keys, writes: 0 }
+        Self { rng, wall: START, store: store(1), other: store(2), keys, writes: 0 }
     }
 
     fn write(&mut self, seen: &mut Seen) {
@@ -128,38 +128,38 @@ impl Cluster {
         // Half of the writes choose between two values, so that keys often get the value they have.
         let distinct_values = if self.rng.bool() { 2 } else { u32::MAX };
         let value = format!("v{}", self.writes % distinct_values).into_bytes();
-        if self.store.get(key, self.wall_ms) == Some(&*value) {
+        if self.store.get(key, self.wall) == Some(&*value) {
             seen.rewritten += 1;
         }
         let ttl_ms = self.rng.bool().then(|| self.rng.u64(1..2_000));
 
         match self.rng.u8(..4) {
             0 => {
-                if self.store.delete(key, self.wall_ms).is_some() {
+                if self.store.delete(key, self.wall).is_some() {
                     seen.deleted += 1;
                 }
             }
             1 => {
-                let _ = self.other.put(key, value, ttl_ms, self.wall_ms);
+                let _ = self.other.put(key, value, ttl_ms, self.wall);
                 if self.rng.u8(..4) == 0 {
-                    let _ = self.other.delete(key, self.wall_ms);
+                    let _ = self.other.delete(key, self.wall);
                 }
                 self.merge(&key.clone());
             }
             _ => {
-                let _ = self.store.put(key, value, ttl_ms, self.wall_ms);
+                let _ = self.store.put(key, value, ttl_ms, self.wall);
             }
         }
     }
 
     fn merge(&mut self, key: &str) {
         let Some(entry) = self.other.entry(key).cloned() else { return };
-        let _: Merged = self.store.merge(entry, self.wall_ms);
+        let _: Merged = self.store.merge(entry, self.wall);
     }
 
     fn purge(&mut self, seen: &mut Seen) {
         let live = self.store.live();
-        while self.store.purge_expired(self.wall_ms) > 0 {}
+        while self.store.purge_expired(self.wall) > 0 {}
         seen.expired += live - self.store.live();
     }
 
@@ -174,7 +174,7 @@ impl Cluster {
         }
 
         let before = self.store.changes.count();
-        let _ = self.store.set_defaults(defaults, self.wall_ms);
+        let _ = self.store.set_defaults(defaults, self.wall);
         if self.store.changes.count() > before {
             seen.defaults += 1;
         }
@@ -189,14 +189,14 @@ impl Cluster {
 
     /// A client takes one step; returns whether it is up to date.
     fn step(&mut self, client: &mut Subscriber, cut: bool, seen: &mut Seen) -> bool {
-        client.step(&mut self.store, self.wall_ms, cut, &mut self.rng, &mut seen.feeds)
+        client.step(&mut self.store, self.wall, cut, &mut self.rng, &mut seen.feeds)
     }
 
     /// What `GET` returns for a prefix.
     fn expected(&self, prefix: &str) -> Map {
         let keys = self.keys.iter().filter(|key| key.starts_with(prefix));
         keys.filter_map(|key| {
-            let value = self.store.get(key, self.wall_ms)?;
+            let value = self.store.get(key, self.wall)?;
             Some((key.clone(), String::from_utf8(value.to_vec()).expect("it is a text")))
         })
         .collect()
@@ -225,7 +225,7 @@ impl Poller {
         }
 
         let changes = query
-            .changes(&cluster.store, sizes, &Default::default(), &mut unlimited, cluster.wall_ms)
+            .changes(&cluster.store, sizes, &Default::default(), &mut unlimited, cluster.wall)
             .expect("there is room");
         let Some(response) = changes else {
             self.read_all(cluster, limit, sizes);
@@ -252,7 +252,7 @@ impl Poller {
                 sizes,
                 &Default::default(),
                 &mut unlimited,
-                cluster.wall_ms,
+                cluster.wall,
             );
             let response = response.expect("there is room");
             fold_lines(&mut self.map, &response);
@@ -331,7 +331,7 @@ fn check_history(seed: u64, seen: &mut Seen) {
         let chosen = cluster.rng.usize(..clients.len());
         match cluster.rng.u8(..100) {
             0..50 => cluster.write(seen),
-            50..60 => cluster.wall_ms += cluster.rng.u64(..1_500),
+            50..60 => cluster.wall = cluster.wall + cluster.rng.u64(..1_500),
             60..65 => cluster.purge(seen),
             65..80 => _ = cluster.step(&mut clients[chosen], UNCUT, seen),
             80..85 => {
@@ -368,7 +368,7 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
     const ROOM: usize = 2_000;
     let mut store = store(1);
     let write = |store: &mut Store, key: usize, value: String| {
-        let _ = store.put(&format!("a/{key}"), value.into_bytes(), None, START_MS);
+        let _ = store.put(&format!("a/{key}"), value.into_bytes(), None, START);
     };
     for key in 0..KEYS {
         write(&mut store, key, "v".repeat(3_000));
@@ -380,7 +380,7 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
     let mut room = ROOM;
     while !events.contains("event: synced") {
         let mut out = String::new();
-        let step = feed.write_next(&mut store, &Default::default(), &mut out, room, START_MS);
+        let step = feed.write_next(&mut store, &Default::default(), &mut out, room, START);
         events += &out;
 
         // A long value gets the room that it needs only in the next step, after more changes.
@@ -392,14 +392,14 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
         steps += 1;
         write(&mut store, steps % 10, steps.to_string());
         for _ in 0..1_000 {
-            let _ = store.put("b", Vec::new(), None, START_MS);
+            let _ = store.put("b", Vec::new(), None, START);
         }
         assert_eq!(events.matches("event: reset").count(), 1, "after {steps} steps");
     }
 
     assert!(steps > KEYS);
 
-    while feed.write_next(&mut store, &Default::default(), &mut events, usize::MAX, START_MS)
+    while feed.write_next(&mut store, &Default::default(), &mut events, usize::MAX, START)
         == Ok(FeedStep::GoOn)
     {}
     let mut map = Map::new();
@@ -410,7 +410,7 @@ fn a_state_is_told_to_its_end_while_more_changes_than_are_kept() {
 
     assert_eq!(map.len(), KEYS);
     for (key, value) in map {
-        assert_eq!(store.get(&key, START_MS), Some(value.as_bytes()), "{key}");
+        assert_eq!(store.get(&key, START), Some(value.as_bytes()), "{key}");
     }
 }
 
@@ -419,7 +419,7 @@ fn a_state_ends_although_more_keys_change_at_each_step_than_a_piece_holds() {
     let mut store = store(1);
     let write = |store: &mut Store, keys: std::ops::Range<usize>| {
         for key in keys {
-            let _ = store.put(&format!("{key:03}"), vec![b'v'; 200], None, START_MS);
+            let _ = store.put(&format!("{key:03}"), vec![b'v'; 200], None, START);
         }
     };
     write(&mut store, 0..200);
@@ -428,7 +428,7 @@ fn a_state_ends_although_more_keys_change_at_each_step_than_a_piece_holds() {
     let is_synced = (0..200).any(|_| {
         let mut out = String::new();
         let _ = feed
-            .write_next(&mut store, &Default::default(), &mut out, 2_000, START_MS)
+            .write_next(&mut store, &Default::default(), &mut out, 2_000, START)
             .expect("there is room");
         write(&mut store, 0..20);
         out.contains("event: synced")
@@ -441,7 +441,7 @@ fn a_client_that_is_cut_off_after_another_pods_reset_does_not_resume_at_the_firs
     let [mut first, mut second] = [1, 2].map(store);
     for store in [&mut first, &mut second] {
         for key in 0..20 {
-            let _ = store.put(&key.to_string(), b"v".to_vec(), None, START_MS);
+            let _ = store.put(&key.to_string(), b"v".to_vec(), None, START);
         }
     }
 
@@ -451,11 +451,11 @@ fn a_client_that_is_cut_off_after_another_pods_reset_does_not_resume_at_the_firs
     let mut client = Subscriber::new("", changed_only, &first);
 
     for _ in 0..20 {
-        while !client.step(&mut first, START_MS, UNCUT, rng, seen) {}
+        while !client.step(&mut first, START, UNCUT, rng, seen) {}
         assert_eq!(client.map.len(), 20);
 
         client.reconnect(&second, seen);
-        client.step(&mut second, START_MS, CUT_OFF, rng, seen);
+        client.step(&mut second, START, CUT_OFF, rng, seen);
         client.reconnect(&first, seen);
     }
 

@@ -7,8 +7,8 @@
 use crate::simulator::addresses::to_address;
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{
-    WALL_MS, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member, keys_in,
-    member, new_rejoin, params_at, store, store_with, tombstone, value, values,
+    NOW, WALL, assert_consistent, contents, exchange, exchange_as, has_all, isolated_member,
+    keys_in, member, new_rejoin, params_at, store, store_with, tombstone, value, values,
 };
 use gossip_sidecar::internals::core::disk::{self, CURRENT, SNAPSHOT_STEP_BYTES, SnapshotWriter};
 use gossip_sidecar::internals::core::exchange::{
@@ -16,7 +16,7 @@ use gossip_sidecar::internals::core::exchange::{
 };
 use gossip_sidecar::internals::core::gossip::{Members, Rejoin, group::SoleMemberWindow};
 use gossip_sidecar::internals::core::store::{
-    Bucket, Limits, MAX_CLOCK_LEAD_MS, NodeRevision, SHARDS, SaveInterval, Store, Version,
+    Bucket, Limits, MAX_CLOCK_LEAD_MS, NodeRevision, SHARDS, SaveInterval, Store, Version, WallTime,
 };
 use gossip_sidecar::internals::core::wire::{MapStatus, USUAL_TOMBSTONE_TTL_MS};
 
@@ -38,7 +38,7 @@ impl Restored {
 
     fn call(&mut self, peer: &mut Store, peer_params: ExchangeParams) -> Summary {
         let params = params_at(&mut self.rejoin, 0);
-        exchange_as((&mut self.store, params), (peer, peer_params), WALL_MS).initiator
+        exchange_as((&mut self.store, params), (peer, peer_params), WALL).initiator
     }
 
     fn rejoin_and_record(&mut self, members: &mut Members, peer: &mut Store) -> Summary {
@@ -75,7 +75,7 @@ fn save_while(
             meanwhile(store);
         }
 
-        let has_more = writer.step(store, WALL_MS);
+        let has_more = writer.step(store, WALL);
         let bytes = writer.flush(&mut file).unwrap();
 
         if !has_more {
@@ -94,14 +94,14 @@ fn save(store: &mut Store) -> Vec<u8> {
 }
 
 /// Starts from a volume that has only this snapshot.
-fn read(file: &[u8], mut into: Store, wall_ms: u64) -> Result<Restored, String> {
+fn read(file: &[u8], mut into: Store, wall: WallTime) -> Result<Restored, String> {
     let mut volume = ForgetfulDisk::default();
     volume.replace(CURRENT, file);
 
     let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut into);
     let after_rejection = &|| store(0);
     let (former_ids, found) =
-        disk::restore(&mut volume, "default", with_store, after_rejection, wall_ms);
+        disk::restore(&mut volume, "default", with_store, after_rejection, wall);
 
     let mut fault = String::new();
     found.for_each_fault(|_, why| fault = why.to_string());
@@ -114,25 +114,25 @@ fn read(file: &[u8], mut into: Store, wall_ms: u64) -> Result<Restored, String> 
 }
 
 fn restore(file: &[u8], node: u32) -> Restored {
-    read(file, store(node), WALL_MS).unwrap()
+    read(file, store(node), WALL).unwrap()
 }
 
 /// Node 1, and a peer that has seen all its keys and then lost all trace of `old-0`.
 fn node_and_witness(keys: usize) -> (Store, Store) {
     let [mut node, mut witness] = [1, 2].map(|id| store_with(id, &values("old", keys)));
-    exchange(&mut witness, &mut node, WALL_MS);
+    exchange(&mut witness, &mut node, WALL);
     witness.purge("old-0");
     (node, witness)
 }
 
 #[test]
 fn every_kind_of_entry_comes_back_even_from_an_oversized_shard() {
-    let mut saved = store_with(1, &[tombstone("gone", Version::new(WALL_MS, 0, 9))]);
-    let _ = saved.put("", Vec::new(), None, WALL_MS);
-    let _ = saved.put("two\nlines ✓", b"\n\nend 1 \xff".to_vec(), None, WALL_MS);
-    let _ = saved.put("expiring", b"soon".to_vec(), Some(60_000), WALL_MS);
+    let mut saved = store_with(1, &[tombstone("gone", Version::new(NOW, 0, 9))]);
+    let _ = saved.put("", Vec::new(), None, WALL);
+    let _ = saved.put("two\nlines ✓", b"\n\nend 1 \xff".to_vec(), None, WALL);
+    let _ = saved.put("expiring", b"soon".to_vec(), Some(60_000), WALL);
     for key in keys_in(Bucket::of(u64::MAX, 2), "large", 10) {
-        let _ = saved.put(&key, vec![7; SNAPSHOT_STEP_BYTES / 3], None, WALL_MS);
+        let _ = saved.put(&key, vec![7; SNAPSHOT_STEP_BYTES / 3], None, WALL);
     }
 
     let restored = restore(&save(&mut saved), 2).store;
@@ -145,8 +145,7 @@ fn every_kind_of_entry_comes_back_even_from_an_oversized_shard() {
 #[test]
 fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
     let keys = keys_in(Bucket::of(0, 2), "key", 600);
-    let records: Vec<_> =
-        keys.iter().map(|key| value(key, Version::new(WALL_MS, 0, 9), b"")).collect();
+    let records: Vec<_> = keys.iter().map(|key| value(key, Version::new(NOW, 0, 9), b"")).collect();
     for round in 0..40 {
         // A full table, in which many entries lie beyond their slot and move back when it grows.
         let (stable, others) = records[10 * round..].split_at(112);
@@ -158,7 +157,7 @@ fn a_shard_that_shrinks_or_grows_while_it_is_copied_loses_nothing() {
         });
         let grown = save_while(&mut store_with(1, stable), &[], steps, |store| {
             for record in others {
-                let _ = store.merge(record.clone(), WALL_MS);
+                let _ = store.merge(record.clone(), WALL);
             }
         });
         // Records repeat if the table is rebuilt. It shrinks below a quarter of its 1024 slots.
@@ -183,15 +182,15 @@ fn every_truncation_flipped_bit_and_appendix_is_rejected() {
     let file = save(&mut saved);
 
     for offset in 0..file.len() {
-        assert!(read(&file[..offset], store(3), WALL_MS).is_err(), "cut at {offset}");
+        assert!(read(&file[..offset], store(3), WALL).is_err(), "cut at {offset}");
 
         for bit in 0..8 {
             let mut damaged = file.clone();
             damaged[offset] ^= 1 << bit;
-            assert!(read(&damaged, store(3), WALL_MS).is_err(), "bit {bit} of byte {offset}");
+            assert!(read(&damaged, store(3), WALL).is_err(), "bit {bit} of byte {offset}");
         }
 
-        assert!(read(&[&file, &file[offset..]].concat(), store(3), WALL_MS).is_err());
+        assert!(read(&[&file, &file[offset..]].concat(), store(3), WALL).is_err());
     }
 }
 
@@ -200,7 +199,7 @@ fn a_file_that_churn_has_taken_over_the_ceiling_is_read_whole() {
     let mut full = store_with(1, &values("old", 100));
     let limits = Limits { max_store_bytes: full.bytes() * 2 / 3, tombstone_ttl_ms: 1_000 };
     let Restored { store: restored, .. } =
-        read(&save(&mut full), Store::new(2, 2, limits), WALL_MS).unwrap();
+        read(&save(&mut full), Store::new(2, 2, limits), WALL).unwrap();
 
     assert_eq!((restored.root(), restored.room()), (full.root(), 0));
 }
@@ -209,28 +208,31 @@ fn a_file_that_churn_has_taken_over_the_ceiling_is_read_whole() {
 fn a_file_that_does_not_fit_is_rejected_as_a_whole() {
     let file = save(&mut store_with(1, &values("old", 100)));
     let small = Store::new(2, 2, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
-    assert_eq!(read(&file, small, WALL_MS).err().unwrap(), "it does not fit into MAX_STORE_BYTES");
+    assert_eq!(read(&file, small, WALL).err().unwrap(), "it does not fit into MAX_STORE_BYTES");
 }
 
 #[test]
 fn a_clock_at_1970_resumes_after_the_file_but_follows_no_version_from_the_future() {
     let first_write_after = |version| {
         let file = save(&mut store_with(1, &[value("old", version, b"")]));
-        let mut restored = read(&file, store(2), 0).unwrap().store;
-        let _ = restored.put("new", Vec::new(), None, 0);
+        let mut restored = read(&file, store(2), WallTime::from_unix_ms(0)).unwrap().store;
+        let _ = restored.put("new", Vec::new(), None, WallTime::from_unix_ms(0));
         restored.entry("new").unwrap().version
     };
 
-    let newest = Version::new(WALL_MS, 77, 9);
+    let newest = Version::new(NOW, 77, 9);
     assert!(first_write_after(newest) > newest);
-    assert!(first_write_after(Version::new(2 * WALL_MS, 0, 9)).ms() <= WALL_MS + MAX_CLOCK_LEAD_MS);
+    assert!(
+        first_write_after(Version::new(NOW + NOW.unix_ms(), 0, 9)).timestamp()
+            <= NOW + MAX_CLOCK_LEAD_MS
+    );
 }
 
 #[test]
 fn an_entry_that_arrives_during_a_snapshot_is_not_taken_for_deleted() {
     let (mut node, mut witness) = node_and_witness(3);
     let file = save_while(&mut node, &[], 0, |node| {
-        let _ = node.put("new", Vec::new(), None, WALL_MS);
+        let _ = node.put("new", Vec::new(), None, WALL);
     });
 
     let mut restored = restore(&file, 3);
@@ -243,14 +245,14 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
     let mut node = store(1);
     let mut writer = store_with(2, &values("late", 1));
     let file = save_while(&mut node, &[], SHARDS, |node| {
-        exchange(node, &mut writer, WALL_MS);
+        exchange(node, &mut writer, WALL);
         assert_eq!(node.proof.version_vector.revision_of(2), Some(1));
     });
 
     let mut restored = restore(&file, 3).store;
     assert_eq!(restored.live(), 0);
 
-    exchange_as((&mut writer, isolated_member()), (&mut restored, member()), WALL_MS);
+    exchange_as((&mut writer, isolated_member()), (&mut restored, member()), WALL);
     assert_eq!(restored.live(), 1);
 }
 
@@ -258,15 +260,15 @@ fn a_file_does_not_vouch_for_an_entry_that_arrived_after_its_shard_was_written()
 fn what_a_peer_saw_after_the_snapshot_says_nothing_about_the_next_process() {
     let mut node = store(1);
     let mut witness = store(2);
-    let _ = node.put("saved", Vec::new(), None, WALL_MS);
+    let _ = node.put("saved", Vec::new(), None, WALL);
     let file = save(&mut node);
-    let _ = node.put("unsaved", Vec::new(), None, WALL_MS);
-    exchange(&mut witness, &mut node, WALL_MS);
+    let _ = node.put("unsaved", Vec::new(), None, WALL);
+    exchange(&mut witness, &mut node, WALL);
 
     // It is older than what the file holds, or it would be kept in any case.
-    let latecomer = value("latecomer", Version::new(WALL_MS - 1, 0, 9), b"");
+    let latecomer = value("latecomer", Version::new(NOW - 1, 0, 9), b"");
     let mut restored = restore(&file, 3);
-    let _ = restored.store.merge(latecomer, WALL_MS);
+    let _ = restored.store.merge(latecomer, WALL);
 
     assert_eq!(Some(restored.store.set_checkpoint()), witness.proof.version_vector.revision_of(1));
 
@@ -280,7 +282,7 @@ fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
     let mut restored = Restored::without_past(node);
 
     for id in 10..50 {
-        let _ = restored.store.put(&format!("boot {id}"), Vec::new(), None, WALL_MS);
+        let _ = restored.store.put(&format!("boot {id}"), Vec::new(), None, WALL);
         restored = restore(
             &save_while(&mut restored.store, &restored.rejoin.ids_to_save(), 0, |_| {}),
             id,
@@ -288,23 +290,23 @@ fn a_node_that_restarts_again_and_again_in_isolation_is_still_recognized() {
     }
 
     let called = params_at(&mut restored.rejoin, 0);
-    exchange_as((&mut witness, member()), (&mut restored.store, called), WALL_MS);
+    exchange_as((&mut witness, member()), (&mut restored.store, called), WALL);
     assert_eq!(restored.rejoin(&mut witness).counted.purged, 1);
 
-    exchange(&mut restored.store, &mut witness, WALL_MS);
+    exchange(&mut restored.store, &mut witness, WALL);
     assert_eq!([restored.store.live(), witness.live()], [2 + 40; 2]);
 }
 
 #[test]
 fn a_peer_that_saw_only_a_part_of_the_file_does_not_vouch_for_the_rest() {
     let (mut node, mut early) = node_and_witness(3);
-    let _ = node.put("deleted", Vec::new(), None, WALL_MS + 1);
+    let _ = node.put("deleted", Vec::new(), None, WALL + 1);
     let mut late = store(4);
     for _ in 0..2 {
-        exchange(&mut late, &mut node, WALL_MS);
+        exchange(&mut late, &mut node, WALL);
     }
     late.purge("deleted");
-    let _ = node.put("unsent", Vec::new(), None, WALL_MS + 2);
+    let _ = node.put("unsent", Vec::new(), None, WALL + 2);
     let mut restored = restore(&save(&mut node), 3);
     let mut members = Members::default();
 
@@ -340,12 +342,12 @@ fn a_comparison_that_was_cut_short_is_no_deletion_report() {
     let deleted = keys_in(Bucket::of(u64::MAX, 2), "deleted", 1).remove(0);
     let mut node = store_with(1, &values("old", 3 * MAX_PENDING));
     let mut witness = store_with(2, &values("old", 3 * MAX_PENDING));
-    let _ = node.put(&deleted, Vec::new(), None, WALL_MS);
-    exchange(&mut witness, &mut node, WALL_MS);
+    let _ = node.put(&deleted, Vec::new(), None, WALL);
+    exchange(&mut witness, &mut node, WALL);
     witness.purge(&deleted);
 
     for key in contents(&witness).keys() {
-        let _ = witness.put(key, Vec::new(), None, WALL_MS);
+        let _ = witness.put(key, Vec::new(), None, WALL);
     }
 
     let mut restored = restore(&save(&mut node), 3);
@@ -377,7 +379,7 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
         // Each caller knows only the former process.
         let (_, mut witness) = node_and_witness(3);
         let params = params_at(&mut rejoin, uptime_ms);
-        let outcome = exchange_as((&mut witness, member()), (&mut restored, params), WALL_MS);
+        let outcome = exchange_as((&mut witness, member()), (&mut restored, params), WALL);
         rejoin.record_exchange(
             &mut Members::default(),
             &SoleMemberWindow::default(),
@@ -407,13 +409,13 @@ fn a_node_has_not_caught_up_while_deleted_keys_remain() {
 fn a_node_has_not_caught_up_by_an_incomplete_exchange_that_dropped_keys() {
     let mut node = store_with(1, &values("old", 3));
     let mut witness = Store::new(2, 2, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: 1_000 });
-    exchange(&mut witness, &mut node, WALL_MS);
+    exchange(&mut witness, &mut node, WALL);
     witness.purge("old-0");
-    let _ = node.put("too large", vec![0; 2_000], None, WALL_MS + 1_000);
+    let _ = node.put("too large", vec![0; 2_000], None, WALL + 1_000);
     let Restored { store: mut restored, mut rejoin } = restore(&save(&mut node), 3);
     let ours =
         (&mut restored, ExchangeParams { withholds_up_to: None, ..params_at(&mut rejoin, 0) });
-    let summary = exchange_as(ours, (&mut witness, member()), WALL_MS).initiator;
+    let summary = exchange_as(ours, (&mut witness, member()), WALL).initiator;
 
     assert_eq!(
         (summary.counted.purged, summary.is_complete(), summary.has_caught_up()),
@@ -433,7 +435,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
         let params = params_at(&mut rejoin, uptime_ms);
         let starting = ExchangeParams { map_status: MapStatus::Starting, ..isolated_member() };
         let summary =
-            exchange_as((&mut restored, params), (&mut newcomer, starting), WALL_MS).initiator;
+            exchange_as((&mut restored, params), (&mut newcomer, starting), WALL).initiator;
         rejoin.record_exchange(
             &mut members,
             &SoleMemberWindow::default(),
@@ -446,7 +448,7 @@ fn a_silent_peer_delays_the_file_for_seconds_and_the_end_of_isolation_for_minute
     }
 
     let params = params_at(&mut rejoin, 600_000);
-    let outcome = exchange_as((&mut witness, member()), (&mut restored, params), WALL_MS);
+    let outcome = exchange_as((&mut witness, member()), (&mut restored, params), WALL);
     assert!(outcome.transcript().contains("cut 00000001") && witness.entry("old-0").is_none());
     assert!(!params_at(&mut rejoin, 660_000).is_isolated);
 }

@@ -6,7 +6,7 @@
 
 use crate::support::*;
 use gossip_sidecar::internals::core::exchange::ExchangeParams;
-use gossip_sidecar::internals::core::store::{Bucket, RECENT_FOR_MS, Store, key_hash};
+use gossip_sidecar::internals::core::store::{Bucket, RECENT_FOR_MS, Store, WallTime, key_hash};
 use gossip_sidecar::internals::core::wire::WIRE_VERSIONS;
 use std::fmt::Write;
 
@@ -88,21 +88,21 @@ struct Pair {
     /// In the order of their hashes.
     keys: Vec<String>,
     random: fastrand::Rng,
-    wall_ms: u64,
+    wall: WallTime,
     trials: u64,
 }
 
 /// A store with these keys, and the time at which the last of them was written.
-fn filled(node: u32, keys: &[String]) -> (Store, u64) {
+fn filled(node: u32, keys: &[String]) -> (Store, WallTime) {
     let mut store = store(node);
-    let mut wall_ms = WALL_MS;
+    let mut wall = WALL;
 
     for key in keys {
-        wall_ms += 1;
-        let _ = store.put(key, [b'x'; 20].into(), None, wall_ms);
+        wall = wall + 1;
+        let _ = store.put(key, [b'x'; 20].into(), None, wall);
     }
 
-    (store, wall_ms)
+    (store, wall)
 }
 
 fn keys(count: usize) -> Vec<String> {
@@ -112,17 +112,17 @@ fn keys(count: usize) -> Vec<String> {
 impl Pair {
     fn new(count: usize) -> Self {
         let mut keys = keys(count);
-        let (initiator, wall_ms) = filled(0x1a2b_3c4d, &keys);
+        let (initiator, wall) = filled(0x1a2b_3c4d, &keys);
         let mut responder = store(0x5e6f_7a8b);
 
         for key in &keys {
             let entry = initiator.entry(key).expect("it was just put").clone();
-            let _ = responder.merge(entry, wall_ms);
+            let _ = responder.merge(entry, wall);
         }
 
         keys.sort_by_cached_key(|key| key_hash(key));
         let random = fastrand::Rng::with_seed(0x676f_7373_6970);
-        Self { initiator, responder, keys, random, wall_ms, trials: 0 }
+        Self { initiator, responder, keys, random, wall, trials: 0 }
     }
 
     fn choose_keys(&mut self, differences: usize, change: Change, layout: Layout) -> Vec<String> {
@@ -155,7 +155,7 @@ impl Pair {
 
         let keys = self.choose_keys(differences, change, layout);
         for (index, key) in keys.iter().enumerate() {
-            self.wall_ms += 1;
+            self.wall = self.wall + 1;
             let by_initiator = match writer {
                 Writer::Initiator => true,
                 Writer::Responder => false,
@@ -163,11 +163,11 @@ impl Pair {
             };
 
             let store = if by_initiator { &mut self.initiator } else { &mut self.responder };
-            let _ = store.put(key, [b'y'; 20].into(), None, self.wall_ms);
+            let _ = store.put(key, [b'y'; 20].into(), None, self.wall);
         }
 
-        self.wall_ms += RECENT_FOR_MS + 1;
-        let outcome = exchange(&mut self.initiator, &mut self.responder, self.wall_ms);
+        self.wall = self.wall + RECENT_FOR_MS + 1;
+        let outcome = exchange(&mut self.initiator, &mut self.responder, self.wall);
         assert!(outcome.initiator.is_complete() && self.initiator.root() == self.responder.root());
         assert_eq!(
             (outcome.initiator.counted.sent + outcome.responder.counted.sent) as usize,
@@ -213,8 +213,8 @@ struct Row {
 }
 
 fn measure_idle(pair: &mut Pair) -> Row {
-    pair.wall_ms += RECENT_FOR_MS + 1;
-    let idle = exchange(&mut pair.initiator, &mut pair.responder, pair.wall_ms);
+    pair.wall = pair.wall + RECENT_FOR_MS + 1;
+    let idle = exchange(&mut pair.initiator, &mut pair.responder, pair.wall);
 
     let bytes = idle.payload_bytes();
     let round_trips = idle.round_trips();
@@ -254,18 +254,18 @@ fn assert_newcomer_within_budget(count: usize) {
     let mut worst: f64 = 0.0;
 
     for newcomer_initiates in [true, false] {
-        let (mut old, mut wall_ms) = filled(0x1a2b_3c4d, &keys(count));
+        let (mut old, mut wall) = filled(0x1a2b_3c4d, &keys(count));
         let mut new = store(0x5e6f_7a8b);
         let mut overhead = 0;
         let mut records = 0;
         let mut exchanges = 0;
 
         loop {
-            wall_ms += RECENT_FOR_MS + 1;
+            wall = wall + RECENT_FOR_MS + 1;
             let outcome = if newcomer_initiates {
-                exchange(&mut new, &mut old, wall_ms)
+                exchange(&mut new, &mut old, wall)
             } else {
-                exchange(&mut old, &mut new, wall_ms)
+                exchange(&mut old, &mut new, wall)
             };
 
             overhead += outcome.overhead_bytes();
@@ -302,14 +302,14 @@ fn assert_newcomer_within_budget(count: usize) {
 #[test]
 fn idle_exchanges_stay_within_budget_in_each_version_of_the_protocol() {
     let mut pair = Pair::new(10_000);
-    pair.wall_ms += RECENT_FOR_MS;
+    pair.wall = pair.wall + RECENT_FOR_MS;
 
     // Many exchanges, because about one in 64 carries an additional `check` line.
     for version in WIRE_VERSIONS.flat_map(|version| [version; 1_000]) {
-        pair.wall_ms += 1;
+        pair.wall = pair.wall + 1;
         let initiator =
             (&mut pair.initiator, ExchangeParams { protocol_version: version, ..member() });
-        let idle = exchange_as(initiator, (&mut pair.responder, member()), pair.wall_ms);
+        let idle = exchange_as(initiator, (&mut pair.responder, member()), pair.wall);
 
         assert_eq!(idle.round_trips(), 1);
         assert!(idle.payload_bytes() <= IDLE_BYTES, "{}", idle.transcript());

@@ -4,10 +4,10 @@
 # Guards against a fast clock that are weaker than the expiry watermarks. Each drops a live key in the swarm of absences.
 absence "weaker guard: none" store/seen_versions.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
 absence "weaker guard: the present clock" store/map.rs 'self.dirty.note_time(uptime_ms);' \
-    'self.dirty.note_time(uptime_ms); self.proof.watermarks = Default::default(); self.proof.watermarks.raise(self.cluster_time_ms(wall_ms));'
+    'self.dirty.note_time(uptime_ms); self.proof.watermarks = Default::default(); self.proof.watermarks.raise(self.cluster_time(wall));'
 absence "weaker guard: watermarks that are never passed on" exchange/mod.rs 'store.proof.watermarks.merge(watermarks);' 'let _ = &store;'
 absence "weaker guard: only the watermarks of the peer" store/seen_versions.rs \
-    '|| holder_watermarks.may_have_removed(expires_ms)' '|| holder_watermarks.may_have_removed(expires_ms) && false'
+    '|| holder_watermarks.may_have_removed(expires_at)' '|| holder_watermarks.may_have_removed(expires_at) && false'
 absence "the proof leaves out keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks && false {'
 
 watermarks() {
@@ -16,16 +16,14 @@ watermarks() {
 watermarks "they are passed on only with the version vector" exchange/mod.rs \
     'store.proof.watermarks.merge(watermarks);' 'if self.params.is_isolated { store.proof.watermarks.merge(watermarks); }'
 watermarks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
-watermarks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start_ms);' 'let _ = start_ms;'
-watermarks "an outdated tombstone raises none" store/map.rs 'self.proof.watermarks.raise(expired_ms);' 'let _ = expired_ms;'
+watermarks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start);' 'let _ = start;'
+watermarks "an outdated tombstone raises none" store/map.rs 'self.proof.watermarks.raise(expired_at);' 'let _ = expired_at;'
 watermarks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
 watermarks "an ephemeral tombstone comes without them" exchange/mod.rs 'if watermarks.must_precede(entry) &&' 'if false &&'
 watermarks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.watermarks.must_precede(entry)' ' && (store.live() < usize::MAX)'
 news "an ephemeral tombstone is pushed without its watermarks" push/outbox.rs ' || store.proof.watermarks.must_precede(entry)' ''
 watermarks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
-watermarks "there is only one" store/expiry_watermarks.rs 'ms / ERA_MS
-}' 'ms / END_OF_TIME_MS
-}'
+watermarks "there is only one" store/expiry_watermarks.rs 'time.unix_ms() / ERA_MS' 'time.unix_ms() / Timestamp::END_OF_TIME.unix_ms()'
 watermarks "they are told only once" exchange/mod.rs 'if self.summary.watermark_level != level {' 'if self.summary.watermark_level.is_none() {'
 
 absence "a guest ends an isolation" gossip/lifecycle/rejoin.rs \

@@ -2,7 +2,7 @@
 # The rules of src/core/wire and src/core/exchange that tests/scripts/mutations.sh breaks.
 
 mishap "a value that a fast clock has expired counts as deleted" src/core/store/expiry_watermarks.rs \
-    'expires_ms <= self.watermarks_ms[index])' 'expires_ms <= self.watermarks_ms[index] && false)'
+    'expires_at <= self.watermarks[index])' 'expires_at <= self.watermarks[index] && false)'
 mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '|| !was_confirmed ||' '|| (!was_confirmed && false) ||'
 mishap "progress earns no time" src/core/exchange/timeouts.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
@@ -11,14 +11,14 @@ expiry "a new connection loses the ephemeral flag" src/core/wire/dialect.rs \
 expiry "a missed expiry passes for a deletion" src/core/wire/dialect.rs '&& !peer_sends_attributes &&' '&& false && !peer_sends_attributes &&'
 expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early || self.peer_keeps_watermarks' 'self.has_extensions()'
 expiry "older releases are sent the same tombstones again and again" src/core/wire/dialect.rs \
-    'legacy_until_ms.unwrap_or(u64::MAX)' 'legacy_until_ms.unwrap_or(0)'
+    'legacy_until.unwrap_or(Timestamp::INFINITY)' 'legacy_until.unwrap_or(Timestamp::BEGINNING)'
 mutation "expiry: a current peer is taken for an older release" src/core/wire/dialect.rs \
     'self.has_heard_expired = true;' 'self.has_heard_expired = false;' --test core_tests exchange::versions
 mutation "a clock that comes late is believed" src/core/exchange/conclusions.rs \
     'if took_ms >= MAX_CLOCK_AGE_MS {' 'if took_ms >= MAX_CLOCK_AGE_MS.max(u64::MAX) {' --test core_tests exchange::clocks
 mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/conclusions.rs \
     '.saturating_sub(self.began.uptime_ms);' \
-    '.min(self.wall_ms.saturating_sub(self.began.clock_ms));' --test core_tests exchange::clocks
+    '.min(self.wall.ms_since(self.began.clock));' --test core_tests exchange::clocks
 mutation "another cluster is not refused" src/core/exchange/mod.rs \
     'if hello.cluster != self.params.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
 mutation "a responder that speaks version 1 only is called in version 2" src/core/wire/dialect.rs \
@@ -130,7 +130,7 @@ returning "an empty peer gets everything" exchange/comparison.rs 'if self.is_iso
 returning "a tombstone that has run out is not missed" exchange/mod.rs 'if is_gone &&' 'if false && is_gone &&'
 returning "an old value is taken at once" exchange/mod.rs '&record, self.summary.claimed.is_draining) {' '&record, self.summary.claimed.is_draining) && false {'
 returning "two isolated nodes are in touch" exchange/conclusions.rs 'if !are_both_isolated {' 'if !are_both_isolated || true {'
-mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry_ms).write(out);' 'let _ = expiry_ms;' --test core_tests exchange::versions
+mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry.unix_ms()).write(out);' 'let _ = expiry;' --test core_tests exchange::versions
 claim "a first exchange carries none" wire/dialect.rs 'if self.has_extensions() { 1 } else { 2 }' '1'
 claim "unread files are given up for any caller" exchange/params.rs ' && !self.awaits_restore()' ''
 claim "a guest's old records need no proof" exchange/mod.rs 'store.is_draining() && !self.params.is_guest' 'store.is_draining()'

@@ -17,13 +17,13 @@ mutation "a tombstone is purged too early" src/core/store/expiry.rs \
 mutation "two settings of TOMBSTONE_TTL never agree" src/core/store/expiry.rs \
     'self.ttl_source = ttl_source;' 'let _ = ttl_source;' --test core_tests scenarios::tombstone_ttls
 mutation "an expired value is still readable" src/core/store/map.rs \
-    'entry.has_value(self.cluster_time_ms(wall_ms))' \
-    'entry.has_value(self.cluster_time_ms(wall_ms).min(0))' --test core_tests store::
+    'entry.has_value(self.cluster_time(wall))' \
+    'entry.has_value(self.cluster_time(wall).min(Timestamp::BEGINNING))' --test core_tests store::
 mutation "a value that expired on its way is merged as a value" src/core/store/map.rs \
-    'expires_ms <= purge_horizon_ms' 'expires_ms == 0' --test core_tests scenarios::swarm
+    'expires_at <= purge_horizon' 'expires_at == Timestamp::BEGINNING' --test core_tests scenarios::swarm
 mutation "a value that expires gets a new version" src/core/store/entry.rs \
     'Self::new(self.key(), self.version, []' \
-    'Self::new(self.key(), Version::new(start_ms, 0, 0), []' --test core_tests scenarios::swarm
+    'Self::new(self.key(), Version::new(start, 0, 0), []' --test core_tests scenarios::swarm
 mishap "an expiry by one clock alone is final" src/core/store/peer_clocks.rs \
     '!self.least_ahead_ms.is_some_and(is_close)' 'self.least_ahead_ms.is_some_and(is_close) && false'
 mishap "a TTL counts from the one slow clock that was heard" src/core/store/peer_clocks.rs 'if is_undecided {' 'if is_undecided && false {'
@@ -34,7 +34,7 @@ mishap "a reverted process vouches for receipts that it has forgotten" src/core/
 mishap "the receipts of a reverted process count" src/core/store/proof.rs 'if was_reverted {' 'if was_reverted && false {'
 mishap "the ETag of a list ignores the keys" src/core/store/sorted_index.rs 'entry.hash() ^ ' ''
 mutation "expiry: a tombstone's age counts from the write" src/core/store/expiry.rs \
-    'if now_ms < self.legacy_until_ms' 'if true' --test core_tests exchange::versions
+    'if now < self.legacy_until' 'if true' --test core_tests exchange::versions
 expiry "no value is ephemeral" src/core/store/map.rs 'outlasts_current && self' 'false && outlasts_current && self'
 expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs \
     'EntryState::Expired { .. } => false' 'EntryState::Expired { .. } => true'
@@ -49,15 +49,15 @@ mutation "expiry: a version that is ahead of the clock is forgotten and issued a
     'version.time <= self.last' 'version.time > 0' --test core_tests store::merging
 expiry "expired entries block writes" src/core/store/map.rs 'while self.bytes() + needed > limit' 'while false'
 mutation "values expire by the local clock alone" src/core/store/peer_clocks.rs \
-    'wall_ms.saturating_add_signed(self.ahead_ms)' \
-    'wall_ms.saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
+    'wall.uncorrected().saturating_add_signed(self.ahead_ms)' \
+    'wall.uncorrected().saturating_add_signed(self.ahead_ms * 0)' --test core_tests scenarios::hundred_nodes
 mutation "a clock that was set is believed alone" src/core/store/peer_clocks.rs \
     'if jump_ms.unsigned_abs() > ROUNDING_MS {' 'if jump_ms.unsigned_abs() > ROUNDING_MS && false {' --test core_tests scenarios::clocks
 mutation "a resting node goes by old readings of clocks that were set" src/core/store/peer_clocks.rs \
     'ours_was_set || theirs_was_set' 'false && (ours_was_set || theirs_was_set)' \
     --test core_tests scenarios::clocks
 mutation "a newcomer forgets by its own clock" src/core/store/peer_clocks.rs \
-    'if self.awaits_clocks(wall_ms) { self' 'if self.awaits_clocks(wall_ms) && wall_ms == 0 { self' --lib peer_clocks::
+    'if self.awaits_clocks(wall) { self' 'if self.awaits_clocks(wall) && wall.unix_ms() == 0 { self' --lib peer_clocks::
 mutation "the others' clocks are forgotten between rare rounds" src/core/store/peer_clocks.rs \
     'if jump_ms.unsigned_abs() > ROUNDING_MS {' 'if uptime_ms > 60_000 {
             self.clocks.clear();
@@ -88,24 +88,24 @@ mutation "versions count whole milliseconds" src/core/store/clock.rs \
 mutation "a version from the far future advances the clock" src/core/store/clock.rs \
     'seen.time.min(bound)' 'seen.time.max(bound.min(0))' --lib store::clock::
 mutation "a clock that is set back makes writes older than the last exchange" src/core/store/clock.rs \
-    'self.last = self.last.max(time_at(ms));' \
-    'let _ = ms;' --test core_tests isolation::
+    'self.last = self.last.max(time_at(earliest));' \
+    'let _ = earliest;' --test core_tests isolation::
 journal "a purged entry stays on disk" store/dirty.rs 'if restore_could_revive_key' 'if false'
 journal "a failed save forgets a value that expired meanwhile" store/dirty.rs 'old.is_some_and(Entry::is_flushing)' 'false'
 journal "a failed save repeats what is saved" store/dirty.rs '|entry| entry.set_flushing(false)' '|entry| entry.set_flushing(true)'
-journal "a follower forgets its renewals" store/dirty.rs 'self.defer(entry, now_ms);' ''
+journal "a follower forgets its renewals" store/dirty.rs 'self.defer(entry, now);' ''
 journal "a follower never finds its renewals" store/dirty.rs 'self.settle_deferred(record);' ''
 journal "a change is not overdue while a save hangs" store/dirty.rs 'earlier(self.due_ms, self.flushing_due_ms);' 'self.due_ms;'
 mutation "the clock starts behind its snapshot" src/core/store/map/restoring.rs \
-    'observe(newest, writer_clock_ms)' 'observe(newest, writer_clock_ms.min(0))' --test core_tests snapshot::a_clock
+    'observe(newest, writer_time)' 'observe(newest, writer_time.min(Timestamp::BEGINNING))' --test core_tests snapshot::a_clock
 mutation "what a node with a slow clock deletes is forgotten at once" src/core/store/peer_clocks.rs \
-    'wall_ms.clamp(earliest_ms,' \
-    'wall_ms.clamp(earliest_ms.min(0),' --test core_tests exchange::isolation
+    '.clamp(earliest,' \
+    '.clamp(earliest.min(Timestamp::BEGINNING),' --test core_tests exchange::isolation
 mutation "writes are dated by what others' clocks seem to show" src/core/store/peer_clocks.rs \
-    'now_ms.saturating_sub(MAX_CLOCK_AGE_MS)' \
-    'now_ms.max(MAX_CLOCK_AGE_MS)' --test core_tests scenarios::swarm
+    'now.saturating_sub(MAX_CLOCK_AGE_MS)' \
+    'now' --test core_tests scenarios::swarm
 mutation "an exchange under a mad clock takes later writes along" src/core/store/peer_clocks.rs \
-    'now_ms.saturating_add(MAX_CLOCK_LEAD_MS)' 'now_ms.max(u64::MAX)' --test core_tests exchange::isolation
+    'now.saturating_add(MAX_CLOCK_LEAD_MS)' 'now.max(Timestamp::INFINITY)' --test core_tests exchange::isolation
 mutation "records are taken beyond the ceiling" src/core/store/map.rs \
     '(bytes_after, limit)' '(bytes_after, u64::MAX - limit)' --test core_tests store::quota
 mutation "deletions of others take any amount of room" src/core/store/map.rs \
@@ -120,7 +120,7 @@ mutation "what was received before the drain is not handed over" src/core/store/
 mutation "a write while draining is not handed over" src/core/store/map.rs \
     'if self.is_draining() {' 'if false && self.is_draining() {' --test core_tests store::writes
 mutation "a clock that is set back makes a write look old" src/core/store/clock.rs \
-    'self.last = self.last.max(time_at(ms));' 'let _ = ms;' --test core_tests exchange::isolation
+    'self.last = self.last.max(time_at(earliest));' 'let _ = earliest;' --test core_tests exchange::isolation
 promise "nodes take writes until their drain ends" src/core/store/map.rs 'self.intake = self.intake.max(Intake::ClosedToWrites);' ''
 mutation "a recent update is told to whoever is known to have it" src/core/store/recent_updates.rs \
     'update.revision > known.revision' 'update.revision > known.revision.min(0)' --test core_tests exchange::recent_updates
@@ -136,7 +136,7 @@ order "a neighbour in the table counts for the wrong range" src/core/store/sorte
 order "the ETag misses a value that is replaced" src/core/store/sorted_index.rs \
     'list_digest(old), list_digest(new)' 'list_digest(old), list_digest(old)'
 order "the ETag counts expired values" src/core/store/map.rs \
-    'expired_values(shards, self.store.cluster_time_ms(wall_ms))' 'expired_values(shards, 0)'
+    'expired_values(shards, self.store.cluster_time(wall))' 'expired_values(shards, Timestamp::BEGINNING)'
 order "a walk goes on beyond its prefix" src/core/store/sorted_index.rs 'if goes_on {' 'if goes_on || true {'
 order "a late arrival counts among the newest" src/core/store/newest.rs 'entry.version > dropped' 'true'
 mutation "sorted index: bounds pile up" src/core/store/sorted_index.rs \
@@ -166,7 +166,7 @@ returning "a receipt covers what came later" store/proof.rs 'self.receipts.note_
 returning "an old tombstone voids the proof" store/map.rs 'if needs_confirmation {' 'if needs_confirmation || true {'
 mutation "short-lived pods displace those known for long" src/core/store/proof.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib proof::
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map.rs 'ephemeral(true);' 'ephemeral(false);'
-expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start_ms < self.confirmed_before_ms' 'if start_ms < u64::MAX'
+expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start < self.confirmed_before' 'if start < u64::MAX'
 
 clocks "a visitor's clock outlasts the visit" gossip/store_upkeep.rs 'store.peer_clocks.forget_visitors();' ''
 clocks "a visitor's clock outlasts its drain" gossip/store_upkeep.rs 'store.peer_clocks.forget_drained_visitors();' ''
@@ -181,6 +181,6 @@ clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'clock_voters(&s
 clocks "a former peer's clock goes unreported" gossip/membership/clock_fault.rs '.filter(|_| is_on_its_own)' '.filter(|_| is_on_its_own && false)'
 clocks "versions from the future go unreported" gossip/membership/clock_fault.rs 'return Some(Self::OwnVersions { ahead_ms });' ''
 clocks "an early expiry goes unreported" gossip/membership/clock_fault.rs '(ahead_ms >= CLOCK_WARNING_MS).then_some' 'false.then_some'
-clocks "a step counts every expiry" store/peer_clocks.rs 'step.skipped_ms.contains(&expires_ms)' 'step.skipped_ms.start < expires_ms'
+clocks "a step counts every expiry" store/peer_clocks.rs 'step.skipped.contains(&expires_at)' 'step.skipped.start < expires_at'
 clocks "a step by a peer's clock goes unreported" store/peer_clocks.rs '.max(cluster_forward_ms.unsigned_abs())' ''
 mutation "clocks: a step is reported before the purge" src/core/store/peer_clocks.rs 'return Vec::new();' '' --lib peer_clocks::

@@ -4,7 +4,7 @@ use super::links::{MAX_PARAMETER_BYTES, enclosing_folder, open_link, write_trail
 use super::text::{MAX_HTML_BYTES, NOT_CAUGHT_UP, pod_name, readable_time, write_facts};
 use super::value::{Shown, write_value};
 use crate::api::pod_names::PodNames;
-use crate::core::store::{Entry, Store, Version};
+use crate::core::store::{Entry, Store, Timestamp, Version, WallTime};
 use crate::text::encoding::Sink;
 use crate::text::units::{readable_duration, readable_size};
 
@@ -22,19 +22,19 @@ pub fn write_key(
     key: &str,
     store: Option<&Store>,
     names: &PodNames,
-    wall_ms: u64,
+    wall: WallTime,
 ) {
     let folder = enclosing_folder(key);
     write_trail(out, folder, Some(&key[folder.len()..]));
     let Some(store) = store else { return out.push_str(NOT_CAUGHT_UP) };
 
-    let page = KeyPage { store, names, now_ms: store.cluster_time_ms(wall_ms) };
-    let deletion = store.find_deletion(key, wall_ms);
+    let page = KeyPage { store, names, now: store.cluster_time(wall) };
+    let deletion = store.find_deletion(key, wall);
     if let Some(version) = deletion {
         page.write_deletion(out, version);
     }
 
-    match store.find(key, wall_ms) {
+    match store.find(key, wall) {
         Some(entry) if entry.is_default() => write_default(out, entry),
         Some(entry) => page.write_stored(out, entry),
         None if deletion.is_some() => {}
@@ -45,13 +45,13 @@ pub fn write_key(
 struct KeyPage<'a> {
     store: &'a Store,
     names: &'a PodNames,
-    now_ms: u64,
+    now: Timestamp,
 }
 
 impl KeyPage<'_> {
     fn write_deletion(&self, out: &mut String, version: Version) {
         let age = self.age(version);
-        let time = readable_time(version.ms());
+        let time = readable_time(version.timestamp());
         let pod = self.writer(version);
         writeln!(
             out,
@@ -60,8 +60,8 @@ impl KeyPage<'_> {
     }
 
     fn write_stored(&self, out: &mut String, entry: &Entry) {
-        let time_to_live = match entry.value_expires_ms() {
-            Some(expires_ms) => readable_duration(expires_ms.saturating_sub(self.now_ms)),
+        let time_to_live = match entry.value_expiry() {
+            Some(expires_at) => readable_duration(expires_at.ms_since(self.now)),
             None => "unlimited".to_owned(),
         };
         let facts = [
@@ -69,7 +69,7 @@ impl KeyPage<'_> {
             ("Age", self.age(entry.version)),
             ("Time to live", time_to_live),
             ("Written by", self.writer(entry.version)),
-            ("Written at", readable_time(entry.version.ms())),
+            ("Written at", readable_time(entry.version.timestamp())),
             ("Version", entry.version.to_string()),
         ];
         write_facts(out, &facts);
@@ -84,7 +84,7 @@ impl KeyPage<'_> {
     }
 
     fn age(&self, version: Version) -> String {
-        readable_duration(self.now_ms.saturating_sub(version.ms()))
+        readable_duration(self.now.ms_since(version.timestamp()))
     }
 
     fn writer(&self, version: Version) -> String {

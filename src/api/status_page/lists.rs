@@ -9,7 +9,7 @@ use super::text::{
 };
 use crate::api::listing::Listing;
 use crate::api::pod_names::PodNames;
-use crate::core::store::{Entry, IndexedStore, Store};
+use crate::core::store::{Entry, IndexedStore, Store, WallTime};
 use crate::text::encoding::Sink;
 use crate::text::units::readable_duration;
 
@@ -35,7 +35,7 @@ const TABLE_START: &str =
 const NONE: &str = "<p>There are none.</p>\n";
 
 /// Appends the names of the first folders and keys of the top level.
-pub fn write_top_level(out: &mut String, store: Option<IndexedStore<'_>>, wall_ms: u64) {
+pub fn write_top_level(out: &mut String, store: Option<IndexedStore<'_>>, wall: WallTime) {
     out.push_str("<h2>Folders and keys</h2>\n");
     let Some(store) = store else { return out.push_str(NOT_CAUGHT_UP) };
 
@@ -46,7 +46,7 @@ pub fn write_top_level(out: &mut String, store: Option<IndexedStore<'_>>, wall_m
         max_count: MAX_TOP_LEVEL,
         max_page_len: out.len() + MAX_FRONT_LIST_BYTES,
     };
-    let cut_after = rows.write(out, &mut top_level.entries(store, wall_ms), &|out, entry| {
+    let cut_after = rows.write(out, &mut top_level.entries(store, wall), &|out, entry| {
         out.push_str("<li>");
         match top_level.folder_of(entry.key()) {
             Some(folder) => write_link(out, "folder", folder, ""),
@@ -63,13 +63,13 @@ pub fn write_top_level(out: &mut String, store: Option<IndexedStore<'_>>, wall_m
 }
 
 /// Appends the values that were written last, which the store must have found already.
-pub fn write_latest(out: &mut String, store: Option<&Store>, names: &PodNames, wall_ms: u64) {
+pub fn write_latest(out: &mut String, store: Option<&Store>, names: &PodNames, wall: WallTime) {
     out.push_str("<h2>Latest writes</h2>\n");
     let Some(store) = store else { return out.push_str(NOT_CAUGHT_UP) };
 
     let table = Rows::table(MAX_LATEST, out.len() + MAX_FRONT_LIST_BYTES);
-    let key_rows = KeyRows { store, names, wall_ms, folder: "" };
-    table.write(out, &mut store.newest_values(wall_ms), &|out, entry| key_rows.write(out, entry));
+    let key_rows = KeyRows { store, names, wall, folder: "" };
+    table.write(out, &mut store.newest_values(wall), &|out, entry| key_rows.write(out, entry));
 }
 
 /// Appends one page of a folder or, if the listing has no separator, of a search.
@@ -78,7 +78,7 @@ pub fn write_list(
     listing: &Listing,
     store: Option<IndexedStore<'_>>,
     names: &PodNames,
-    wall_ms: u64,
+    wall: WallTime,
 ) {
     let (parameter, folder) = match listing.separator {
         Some(_) => ("folder", enclosing_folder(&listing.prefix)),
@@ -89,9 +89,9 @@ pub fn write_list(
     let Some(store) = store else { return out.push_str(NOT_CAUGHT_UP) };
 
     let table = Rows::table(listing.limit, MAX_LIST_PAGE_BYTES);
-    let key_rows = KeyRows { store: store.store(), names, wall_ms, folder };
+    let key_rows = KeyRows { store: store.store(), names, wall, folder };
     let cut_after =
-        table.write(out, &mut listing.entries(store, wall_ms), &|out, entry| match listing
+        table.write(out, &mut listing.entries(store, wall), &|out, entry| match listing
             .folder_of(entry.key())
         {
             Some(subfolder) => write_folder_row(out, subfolder, folder),
@@ -162,7 +162,7 @@ impl Rows {
 struct KeyRows<'a> {
     store: &'a Store,
     names: &'a PodNames,
-    wall_ms: u64,
+    wall: WallTime,
     /// The folder that all keys lie in.
     folder: &'a str,
 }
@@ -179,9 +179,9 @@ impl KeyRows<'_> {
             return out.push_str("<td><td class=\"number pod\"><i>default</i></tr>\n");
         }
 
-        let now_ms = self.store.cluster_time_ms(self.wall_ms);
-        if let Some(expires_ms) = entry.value_expires_ms() {
-            let time_left = readable_duration(expires_ms.saturating_sub(now_ms));
+        let now = self.store.cluster_time(self.wall);
+        if let Some(expires_at) = entry.value_expiry() {
+            let time_left = readable_duration(expires_at.ms_since(now));
             write!(out, " <i>expires in {time_left}</i>");
         }
         if let Some(default) = self.store.defaults().get(key).and_then(Entry::value) {
@@ -189,7 +189,7 @@ impl KeyRows<'_> {
             write_excerpt(out, default, HIDDEN_DEFAULT_COLUMNS);
         }
 
-        let age = readable_duration(now_ms.saturating_sub(entry.version.ms()));
+        let age = readable_duration(now.ms_since(entry.version.timestamp()));
         let writer = pod_name(entry.version.node(), Some(self.store.node()), self.names);
         writeln!(out, "<td class=number>{age}<td class=\"number pod\">{writer}</tr>");
     }

@@ -106,23 +106,23 @@ mod tests {
     use crate::api::problems::{Problem, ProblemKind};
     use crate::core::gossip::Members;
     use crate::core::histogram::{DELAY_BOUNDS_MS, Histogram};
-    use crate::core::store::{Defaults, Limits, Store};
+    use crate::core::store::{Defaults, Limits, Store, WallTime};
     use crate::core::wire::MAX_KEY_BYTES;
     use std::net::SocketAddr;
 
-    const NOW_MS: u64 = 1_700_000_000_000;
+    const WALL: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 
     /// A store in which each of the keys has this value, and the first one has it as a default too.
     fn store_with(keys: &[String], value: &[u8]) -> Store {
         let limits = Limits { max_store_bytes: u64::MAX / 2, tombstone_ttl_ms: 1_000_000 };
         let mut store = Store::new(0x1a, 1, limits);
         for key in keys {
-            let _ = store.put(key, value.into(), Some(90_000), NOW_MS - 2_000);
+            let _ = store.put(key, value.into(), Some(90_000), WALL - 2_000);
         }
 
         let mut defaults = Defaults::default();
         defaults.insert(&keys[0], value.into()).unwrap();
-        store.set_defaults(defaults, NOW_MS);
+        store.set_defaults(defaults, WALL);
         store
     }
 
@@ -152,9 +152,9 @@ mod tests {
         match view {
             View::Front => write_front(&mut page, store, names),
             View::List(listing) => {
-                write_list(&mut page, listing, Some(store.indexed()), names, NOW_MS)
+                write_list(&mut page, listing, Some(store.indexed()), names, WALL)
             }
-            View::Key(key) => write_key(&mut page, key, Some(store), names, NOW_MS),
+            View::Key(key) => write_key(&mut page, key, Some(store), names, WALL),
         }
         end(&mut page);
 
@@ -163,8 +163,8 @@ mod tests {
     }
 
     fn write_front(page: &mut String, store: &mut Store, names: &PodNames) {
-        write_top_level(page, Some(store.indexed()), NOW_MS);
-        write_latest(page, Some(store), names, NOW_MS);
+        write_top_level(page, Some(store.indexed()), WALL);
+        write_latest(page, Some(store), names, WALL);
 
         let address = |number| SocketAddr::from(([0xfd00, 1, 2, 3, 4, 5, 6, number], 46747));
         let mut members = Members::default();

@@ -52,10 +52,9 @@ pub fn write_peers(out: &mut String, members: &Members, names: &PodNames, uptime
         return out.push_str("<p>No other pod is listed in DNS.</p>\n");
     }
 
-    let agreeing =
-        peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) == PeerState::NoDifferenceLeft);
-    let others =
-        peers.iter().filter(|peer| PeerState::of(peer, uptime_ms) != PeerState::NoDifferenceLeft);
+    let agrees = |peer: &&Member| PeerState::of(peer, uptime_ms) == PeerState::NoDifferenceLeft;
+    let agreeing = peers.iter().filter(agrees);
+    let others = peers.iter().filter(|peer| !agrees(peer));
     writeln!(out, "<p>{} of {} agree with this pod.</p>", agreeing.clone().count(), peers.len());
 
     write!(out, "<table>{COLUMN_TITLES}");
@@ -161,7 +160,7 @@ mod tests {
     #[test]
     fn only_a_difference_that_outlasts_its_exchanges_is_amber() {
         let mut members = listed(1);
-        for (completeness, now_ms, state) in [
+        for (completeness, now, state) in [
             (Completeness::Complete, 0, "<td class=g>agrees"),
             (Completeness::CutShort, 20_000, "<td>catching up"),
             (Completeness::Incomplete, 29_999, "<td>catching up"),
@@ -172,8 +171,8 @@ mod tests {
                 counted: Counted { taken: 3, given: 2, ..exchange(0, completeness).counted },
                 ..exchange(0, completeness)
             };
-            members.record_exchange(Some(address(0)), &with_writes, now_ms);
-            assert!(section(&members, now_ms).contains(state), "{state} at {now_ms}");
+            members.record_exchange(Some(address(0)), &with_writes, now);
+            assert!(section(&members, now).contains(state), "{state} at {now}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Formats text for the status page: escapes arbitrary text and bytes for HTML.
 
 use crate::api::pod_names::PodNames;
+use crate::core::store::Timestamp;
 use crate::text::encoding::{Sink, leading_text};
 use crate::text::units::readable_size;
 use crate::text::unprintable::is_invisible;
@@ -104,8 +105,9 @@ pub fn write_facts(out: &mut String, facts: &[(&str, String)]) {
 }
 
 /// A point in time as the log writes it, such as `2026-03-01T12:00:00.123Z`.
-pub fn readable_time(unix_ms: u64) -> String {
-    humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms)).to_string()
+pub fn readable_time(time: Timestamp) -> String {
+    let since_1970 = Duration::from_millis(time.unix_ms());
+    humantime::format_rfc3339_millis(UNIX_EPOCH + since_1970).to_string()
 }
 
 #[cfg(test)]

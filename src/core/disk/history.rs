@@ -3,7 +3,9 @@
 //! had. That is the same evidence of deletions that peers give each other.
 
 use super::contents::Part;
-use crate::core::store::{ExpiryWatermarks, NodeRevision, Proof, SeenVersions, VectorItem};
+use crate::core::store::{
+    ExpiryWatermarks, NodeRevision, Proof, SeenVersions, Timestamp, VectorItem,
+};
 
 /// The history of the store that has written some files, up to their end or their first gap.
 #[derive(Default)]
@@ -11,7 +13,7 @@ pub(super) struct History {
     /// The last writer and its predecessors, newest first, each with its last revision.
     writers: Vec<NodeRevision>,
     /// The latest time that the last writer knew of.
-    pub clock_ms: u64,
+    pub latest_time: Timestamp,
     proof: Proof,
     has_gap: bool,
 }
@@ -31,7 +33,7 @@ impl History {
             Part::Seen(seen) => self.proof.version_vector.restore(seen),
             Part::Progress(progress) => {
                 self.writers = progress.writers();
-                self.clock_ms = progress.clock_ms;
+                self.latest_time = progress.latest_time;
                 self.proof.restore_watermarks(progress.watermarks.as_ref());
                 self.proof.checkpoints.resume(progress.revision, &progress.checkpoints);
                 progress.receipts.iter().for_each(|&receipt| self.proof.receipts.record(receipt));
@@ -81,7 +83,7 @@ impl History {
 
         // Neither process descends from the other, as after a roll-back or on a shared volume.
         let is_known = |writer: &NodeRevision| seen.revision_of(writer.node).is_some();
-        self.writers.iter().any(is_known) && self.clock_ms <= snapshot.clock_ms
+        self.writers.iter().any(is_known) && self.latest_time <= snapshot.latest_time
     }
 
     fn revision_of_writer(&self, node: u32) -> Option<u64> {

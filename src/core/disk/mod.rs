@@ -20,7 +20,6 @@ mod restore;
 mod backup;
 mod saver;
 
-pub use crate::core::store::SaveInterval;
 pub use backup::{BadJournal, read_records};
 pub use contents::Rejection;
 pub use journal::is_journal;

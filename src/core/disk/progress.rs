@@ -8,15 +8,15 @@
 
 use crate::core::gossip::MAX_FORMER_IDS;
 use crate::core::store::{
-    Checkpoint, ExpiryWatermarks, MAX_CHECKPOINTS, NodeRevision, Receipt, Store,
-    UNREACHABLE_REVISION, Version, parse_hex,
+    Checkpoint, ExpiryWatermarks, MAX_CHECKPOINTS, NodeRevision, Receipt, Store, Timestamp,
+    UNREACHABLE_REVISION, Version, WallTime, parse_hex,
 };
 use crate::core::wire::{TIME_DIGITS, parse_node};
 
 const OUT_OF_TOUCH: &str = "out-of-touch";
 
 /// Stands for the expiry watermarks of a store in which nothing has expired yet.
-const NO_WATERMARK_MS: u64 = 0;
+const NO_WATERMARK: Timestamp = Timestamp::BEGINNING;
 
 /// The state of the process that wrote a snapshot, or one save in a journal.
 #[derive(Default)]
@@ -24,10 +24,10 @@ pub(super) struct Progress {
     /// The writer's process id.
     pub node: u32,
     pub revision: u64,
-    /// The latest wall-clock time that the writer knew of: [`Store::latest_known_time_ms`].
-    pub clock_ms: u64,
+    /// The latest time that the writer knew of: [`Store::latest_known_time`].
+    pub latest_time: Timestamp,
     /// The writer had purged whatever was due by this time. Only a journal has it.
-    pub purged_until_ms: u64,
+    pub purged_until: Timestamp,
     /// Whether the writer had kept its tombstones beyond that time, since no peer was known to have
     /// them. Only a journal has it.
     pub was_out_of_touch: bool,
@@ -56,7 +56,7 @@ impl Progress {
         match verb {
             "revision" => {
                 self.revision = parse_number(first)?;
-                self.clock_ms = parse_hex(second, TIME_DIGITS)?;
+                self.latest_time = Timestamp::from_unix_ms(parse_hex(second, TIME_DIGITS)?);
             }
             "former" if self.former_ids.len() < MAX_FORMER_IDS => {
                 let node = parse_node(first.as_bytes())?;
@@ -88,7 +88,7 @@ impl Progress {
             "node" => {
                 let (node, purged_until) = arguments.split_once(' ')?;
                 self.node = parse_node(node.as_bytes())?;
-                self.purged_until_ms = parse_hex(purged_until, TIME_DIGITS)?;
+                self.purged_until = Timestamp::from_unix_ms(parse_hex(purged_until, TIME_DIGITS)?);
             }
             "receipt" => self.receipts.push(parse_receipt(arguments, self.watermarks.is_some())?),
             _ => self.apply_line(verb, arguments)?,
@@ -96,8 +96,8 @@ impl Progress {
 
         if verb == "revision" && self.revision == UNREACHABLE_REVISION {
             let watermarks = self.watermarks.get_or_insert_default();
-            if self.clock_ms != NO_WATERMARK_MS {
-                watermarks.raise(self.clock_ms);
+            if self.latest_time != NO_WATERMARK {
+                watermarks.raise(self.latest_time);
             }
         }
         Some(())
@@ -105,10 +105,10 @@ impl Progress {
 }
 
 /// The `node` and `out-of-touch` lines of a journal.
-pub(super) fn node_lines(store: &Store, wall_ms: u64) -> String {
-    let purged_until_ms = store.peer_clocks.purge_horizon_ms(wall_ms);
-    let mut text = format!("node {:08x} {purged_until_ms:012x}\n", store.node());
-    if store.is_out_of_touch(wall_ms) {
+pub(super) fn node_lines(store: &Store, wall: WallTime) -> String {
+    let purged_until = store.peer_clocks.purge_horizon(wall);
+    let mut text = format!("node {:08x} {purged_until:012x}\n", store.node());
+    if store.is_out_of_touch(wall) {
         text += OUT_OF_TOUCH;
         text += "\n";
     }
@@ -119,10 +119,10 @@ pub(super) fn node_lines(store: &Store, wall_ms: u64) -> String {
 pub(super) fn checkpoint_revision(
     store: &mut Store,
     former_ids: &[NodeRevision],
-    wall_ms: u64,
+    wall: WallTime,
 ) -> String {
     let revision = store.set_checkpoint();
-    let mut text = format!("revision {revision} {:012x}\n", store.latest_known_time_ms(wall_ms));
+    let mut text = format!("revision {revision} {:012x}\n", store.latest_known_time(wall));
     for former in former_ids {
         text += &format!("former {:08x} {}\n", former.node, former.revision);
     }
@@ -143,15 +143,15 @@ pub(super) fn checkpoint_lines(store: &Store) -> String {
 /// Older releases take an unknown line for damage, but heed only the last `revision` line. So each
 /// watermark is the time of an earlier `revision` line, with a revision that no process reaches.
 pub(super) fn evidence_lines(store: &Store, receipts: &[Receipt]) -> String {
-    let watermarks_ms = match store.proof.watermarks.all() {
-        [] => &[NO_WATERMARK_MS],
-        watermarks_ms => watermarks_ms,
+    let watermarks = match store.proof.watermarks.all() {
+        [] => &[NO_WATERMARK],
+        watermarks => watermarks,
     };
 
     let mut text = String::new();
     text.extend(receipts.iter().filter(|receipt| !receipt.has_watermarks).map(receipt_line));
-    for watermark_ms in watermarks_ms {
-        text += &format!("revision {UNREACHABLE_REVISION} {watermark_ms:012x}\n");
+    for watermark in watermarks {
+        text += &format!("revision {UNREACHABLE_REVISION} {watermark:012x}\n");
     }
     text.extend(receipts.iter().filter(|receipt| receipt.has_watermarks).map(receipt_line));
     text

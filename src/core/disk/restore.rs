@@ -10,7 +10,9 @@ use super::file_pair::{FilePair, read_lone_journal};
 use super::history::History;
 use super::progress::Progress;
 use super::volume::{ASIDE, CURRENT, DAMAGE_MARKER, FileId, Volume, journal_of};
-use crate::core::store::{Entry, Merged, NodeRevision, SeenVersions, Store, Version};
+use crate::core::store::{
+    Entry, Merged, NodeRevision, SeenVersions, Store, Timestamp, Version, WallTime,
+};
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
 /// the caller can free that store while the volume hangs, and skip all further steps.
@@ -60,7 +62,7 @@ pub fn restore(
     cluster: &str,
     with_store: WithStore<'_>,
     empty_store: &dyn Fn() -> Store,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> (Option<Vec<NodeRevision>>, FoundFiles) {
     // The current files are read last. If their writer removes an `.aside` file meanwhile, it has
     // first saved that file's entries in the current files.
@@ -75,7 +77,7 @@ pub fn restore(
     let mut rejected = Vec::new();
     let (loader, files) = loop {
         let ids: Vec<_> = names.iter().map(|name| volume.identify(name)).collect();
-        let (left_out, why) = match load(volume, &names, cluster, with_store, wall_ms) {
+        let (left_out, why) = match load(volume, &names, cluster, with_store, wall) {
             Ok(loaded) => break loaded,
             Err((index @ 1.., Rejection::TooLarge)) => {
                 let oldest = find_oldest(volume, &names[..=index], cluster, with_store);
@@ -92,7 +94,7 @@ pub fn restore(
         drop_deleted_keys(volume, &files, cluster, with_store);
     }
     if !files.is_empty() {
-        with_store(&mut |store| store.finish_restore(loader.clock_ms, loader.newest_version));
+        with_store(&mut |store| store.finish_restore(loader.latest_time, loader.newest_version));
     }
     let former_ids = (!files.is_empty()).then_some(loader.former_ids);
 
@@ -100,7 +102,7 @@ pub fn restore(
     let is_current_rejected = rejected.iter().any(|files| files.name == CURRENT);
     for name in ASIDE {
         let is_lone = !is_current_rejected && !volume.may_exist(name);
-        if is_lone && lacks_lone_journal(volume, name, with_store, wall_ms) {
+        if is_lone && lacks_lone_journal(volume, name, with_store, wall) {
             rejected.push(Rejected { name, snapshot: None, why: Rejection::LoneJournal });
         }
     }
@@ -118,9 +120,9 @@ fn load(
     names: &[&'static str],
     cluster: &str,
     with_store: WithStore<'_>,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> Result<(Loader, ReadFiles), (usize, Rejection)> {
-    let mut loader = Loader { wall_ms, ..Loader::default() };
+    let mut loader = Loader { wall, ..Loader::default() };
     let mut files = Vec::new();
     for (index, &name) in names.iter().enumerate() {
         let read = FilePair::read(volume, name, cluster, &mut |part| {
@@ -149,13 +151,13 @@ fn find_oldest(
     cluster: &str,
     with_store: WithStore<'_>,
 ) -> usize {
-    let written_ms = |&index: &usize| {
+    let written_at = |&index: &usize| {
         // The empty steps show the caller that the volume does not hang.
         let visit = &mut only_records(|_| with_store(&mut |_| {}));
         let (_, history) = FilePair::read(volume, names[index], cluster, visit).ok()??;
-        Some(history.clock_ms)
+        Some(history.latest_time)
     };
-    (0..names.len()).min_by_key(written_ms).unwrap_or_default()
+    (0..names.len()).min_by_key(written_at).unwrap_or_default()
 }
 
 /// Whether the journal for this name, which has no snapshot, may have records that the store has
@@ -164,12 +166,12 @@ pub(super) fn lacks_lone_journal(
     volume: &mut dyn Volume,
     name: &str,
     with_store: WithStore<'_>,
-    wall_ms: u64,
+    wall: WallTime,
 ) -> bool {
     let mut newest_lacking = None;
     let compare = |record: &Entry| {
         with_store(&mut |store| {
-            if store.lacks(record, wall_ms) {
+            if store.lacks(record, wall) {
                 newest_lacking = newest_lacking.max(Some(record.version));
             }
         });
@@ -233,14 +235,14 @@ fn drop_deleted_keys(
 /// count as new changes to that store.
 #[derive(Default)]
 struct Loader {
-    wall_ms: u64,
+    wall: WallTime,
     reading: Reading,
     /// The writer of the first files and its predecessors, each with its last revision.
     former_ids: Vec<NodeRevision>,
     /// The newest version among all records so far.
     newest_version: Option<Version>,
-    /// The latest [`Progress::clock_ms`] among all files so far.
-    clock_ms: u64,
+    /// The latest [`Progress::latest_time`] among all files so far.
+    latest_time: Timestamp,
     /// Whether a batch is missing from the journal that is being read.
     has_gap: bool,
 }
@@ -290,7 +292,7 @@ impl Loader {
             }
         }
 
-        match store.restore(record, self.wall_ms) {
+        match store.restore(record, self.wall) {
             // A part of the map is worse than none. The file's `seen` lines would tell the peers
             // that we once had the other keys too, so the peers would take those for deleted.
             Merged::Full(_) => Err(Rejection::TooLarge),
@@ -301,9 +303,9 @@ impl Loader {
     fn follow_progress(&mut self, store: &mut Store, progress: &Progress) {
         // Entries expire by the writer's clock here. Our own may show 1970, and would bring back
         // every expired value in the journal.
-        store.replay_purges(progress.purged_until_ms, progress.was_out_of_touch);
+        store.replay_purges(progress.purged_until, progress.was_out_of_touch);
         store.proof.restore_watermarks(progress.watermarks.as_ref());
-        self.clock_ms = self.clock_ms.max(progress.clock_ms);
+        self.latest_time = self.latest_time.max(progress.latest_time);
 
         if self.reading == Reading::LaterFiles {
             return;

@@ -7,7 +7,8 @@
 use super::contents::{Part, Rejection, Visitor, read_line, read_messages, read_terminated};
 use super::progress::{Progress, checkpoint_lines, checkpoint_revision};
 use crate::core::store::{
-    Bucket, ExpiryWatermarks, NodeRevision, SHARD_DEPTH, ShardCursor, Store, VectorItem, parse_hex,
+    Bucket, ExpiryWatermarks, NodeRevision, SHARD_DEPTH, ShardCursor, Store, VectorItem, WallTime,
+    parse_hex,
 };
 use crate::core::wire::{parse_node, write_record, write_seen};
 use siphasher::sip::SipHasher13;
@@ -73,7 +74,7 @@ impl SnapshotWriter {
     }
 
     /// Copies the next part of the store into memory. Returns whether another step has to follow.
-    pub fn step(&mut self, store: &mut Store, wall_ms: u64) -> bool {
+    pub fn step(&mut self, store: &mut Store, wall: WallTime) -> bool {
         // A drain has little time, and each step may have to wait for the lock.
         let max_bytes =
             if store.is_draining() { SNAPSHOT_BUFFER_BYTES } else { SNAPSHOT_STEP_BYTES };
@@ -81,7 +82,7 @@ impl SnapshotWriter {
         match self.next_step {
             _ if !self.pending_hashes.is_empty() => self.copy_pending(store, max_bytes),
             NextStep::Shard(shard) => self.copy_shard(store, shard, max_bytes),
-            NextStep::Trailer => self.write_trailer(store, wall_ms),
+            NextStep::Trailer => self.write_trailer(store, wall),
             NextStep::Finished => {}
         }
         self.next_step != NextStep::Finished
@@ -119,9 +120,9 @@ impl SnapshotWriter {
     }
 
     /// Writes the trailer up to the checksum, which [`Self::flush`] adds.
-    fn write_trailer(&mut self, store: &mut Store, wall_ms: u64) {
+    fn write_trailer(&mut self, store: &mut Store, wall: WallTime) {
         let mut text = "\n".to_owned();
-        text += &checkpoint_revision(store, &self.former_ids, wall_ms);
+        text += &checkpoint_revision(store, &self.former_ids, wall);
         text += &checkpoint_lines(store);
         text += &format!("end {} ", self.records);
 

@@ -10,6 +10,7 @@
 use super::contents::read_line;
 use super::volume::Volume;
 use crate::core::gossip::{Lifecycle, Loaded};
+use crate::core::store::WallTime;
 use crate::core::wire::MapStatus;
 use std::io::{self, BufReader, Write};
 
@@ -22,9 +23,9 @@ const MAX_LINES: usize = 64;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotStatus {
     Unready,
-    /// The node is degraded, at most until this Unix millisecond.
+    /// The node is degraded, at most until this time.
     Degraded {
-        until_ms: u64,
+        until: WallTime,
     },
     /// The node is ready, and knows of no other copy of the map. It may yet turn out to be
     /// degraded.
@@ -33,9 +34,9 @@ pub enum SnapshotStatus {
 }
 
 impl SnapshotStatus {
-    pub fn of(lifecycle: &Lifecycle, uptime_ms: u64, wall_ms: u64) -> Self {
+    pub fn of(lifecycle: &Lifecycle, uptime_ms: u64, wall: WallTime) -> Self {
         match lifecycle.map_status(uptime_ms) {
-            MapStatus::Degraded { left_ms } => Self::Degraded { until_ms: wall_ms + left_ms },
+            MapStatus::Degraded { left_ms } => Self::Degraded { until: wall + left_ms },
             MapStatus::Whole => Self::Map,
             _ if lifecycle.is_ready() => Self::Unproven,
             _ => Self::Unready,
@@ -60,7 +61,7 @@ pub enum UnreadyMarker {
 impl UnreadyMarker {
     /// Looks for the marker at the start, and says whether the restored files count as the whole
     /// map.
-    pub fn find(volume: &mut dyn Volume, has_restored: bool, wall_ms: u64) -> (Self, Loaded) {
+    pub fn find(volume: &mut dyn Volume, has_restored: bool, wall: WallTime) -> (Self, Loaded) {
         let has_marker = volume.identify(UNREADY_MARKER).is_some();
         if !has_restored {
             return (if has_marker { Self::Unready } else { Self::Absent }, Loaded::Nothing);
@@ -69,7 +70,7 @@ impl UnreadyMarker {
             return (Self::Needless, Loaded::Snapshot);
         }
 
-        match read_degraded_until_ms(volume).map(|until_ms| until_ms.saturating_sub(wall_ms)) {
+        match read_degraded_until(volume).map(|until| until.ms_since(wall)) {
             None => (Self::Unready, Loaded::UnreadySnapshot),
             Some(0) => (Self::Outdated, Loaded::Snapshot),
             Some(left_ms) => (Self::Degraded, Loaded::DegradedSnapshot { left_ms }),
@@ -81,8 +82,8 @@ impl UnreadyMarker {
     pub fn before_save(&mut self, volume: &mut dyn Volume, status: SnapshotStatus) {
         let (next, text) = match (*self, status) {
             (Self::Absent, SnapshotStatus::Unready) => (Self::Unready, String::new()),
-            (Self::Absent | Self::Unready, SnapshotStatus::Degraded { until_ms }) => {
-                (Self::Degraded, format!("doubted {until_ms}\n"))
+            (Self::Absent | Self::Unready, SnapshotStatus::Degraded { until }) => {
+                (Self::Degraded, format!("doubted {}\n", until.unix_ms()))
             }
             _ => return,
         };
@@ -116,10 +117,11 @@ fn append(volume: &mut dyn Volume, text: &str) -> io::Result<()> {
 }
 
 /// The latest time in the marker's `doubted` lines: when the degraded state expires.
-fn read_degraded_until_ms(volume: &mut dyn Volume) -> Option<u64> {
+fn read_degraded_until(volume: &mut dyn Volume) -> Option<WallTime> {
     let (file, _) = volume.open(UNREADY_MARKER, 0).ok()?;
     let mut file = BufReader::new(file);
 
     let lines = (0..MAX_LINES).map_while(|_| read_line(&mut file).ok());
-    lines.filter_map(|line| line.strip_prefix("doubted ")?.parse().ok()).max()
+    let unix_ms = lines.filter_map(|line| line.strip_prefix("doubted ")?.parse().ok()).max()?;
+    Some(WallTime::from_unix_ms(unix_ms))
 }

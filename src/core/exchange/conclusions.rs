@@ -11,14 +11,14 @@ use super::params::{ExchangeParams, PushSupport};
 use super::room::Room;
 use super::summary::{Completeness, PushAgreement, Summary};
 use super::turn::{Gaps, Omission};
-use crate::core::store::{END_OF_TIME_MS, MAX_CLOCK_AGE_MS, Store, VectorItem};
+use crate::core::store::{MAX_CLOCK_AGE_MS, Store, VectorItem, WallTime};
 use crate::core::wire::{Closing, Dialect, MapStatus};
 
 /// The clocks at the hello.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Began {
     /// The initiator's wall clock.
-    pub clock_ms: u64,
+    pub clock: WallTime,
     /// Our own uptime.
     pub uptime_ms: u64,
 }
@@ -31,7 +31,7 @@ pub(super) struct Conclusions<'a> {
     pub gaps: Gaps,
     pub began: Began,
     /// Our wall clock at the peer's last message.
-    pub wall_ms: u64,
+    pub wall: WallTime,
     /// The number of turns that the peer has ended with an empty line.
     pub peer_turns: u32,
     pub evidence: &'a Evidence,
@@ -57,15 +57,14 @@ impl Conclusions<'_> {
             store.proof.record_receipt_given(store.revision());
         }
 
-        let our_clock_ms = self.wall_ms.min(END_OF_TIME_MS - 1);
         Closing {
             node: store.node(),
-            ahead_ms: our_clock_ms as i64 - self.began.clock_ms as i64,
+            ahead_ms: self.wall.for_wire().ms_ahead_of(self.began.clock),
             taken: self.summary.counted.taken,
             revision_at_hello: says_revision.then_some(self.summary.revision),
             final_revision: gives_receipt.then_some(store.revision()),
             tombstone_ttl_ms: self.params.tombstone_ttl_ms,
-            legacy_until_ms: Some(store.expiry.legacy_until_ms()),
+            legacy_until: Some(store.expiry.legacy_until()),
         }
     }
 
@@ -128,13 +127,13 @@ impl Conclusions<'_> {
     /// How far the responder's clock is ahead of ours. `ahead_ms` is its lead over our hello.
     fn clock_offset_ms(&self, store: &Store, ahead_ms: i64) -> Option<i64> {
         // A slow exchange gives no usable reading.
-        let took_ms = store.uptime_ms(self.wall_ms).saturating_sub(self.began.uptime_ms);
+        let took_ms = store.uptime_ms(self.wall).saturating_sub(self.began.uptime_ms);
         if took_ms >= MAX_CLOCK_AGE_MS {
             return None;
         }
 
         // If our wall clock has moved by more or less than our uptime, it was set meanwhile.
-        let wall_clock_moved_ms = self.wall_ms.wrapping_sub(self.began.clock_ms) as i64;
+        let wall_clock_moved_ms = self.wall.ms_ahead_of(self.began.clock);
         let set_forward_ms = wall_clock_moved_ms.saturating_sub_unsigned(took_ms);
 
         // We assume that the responder read its clock halfway through the exchange.
@@ -191,7 +190,7 @@ impl Conclusions<'_> {
         if let Some(revision) = closing.revision_at_hello {
             let has_watermarks = self.summary.watermark_level.is_some();
             let seen = VectorItem { node: closing.node, revision, has_watermarks };
-            store.record_seen(seen, self.wall_ms);
+            store.record_seen(seen, self.wall);
 
             // In an exchange of several round trips, pushes may reach the responder after the
             // hello, so that this revision is out of date by now.
@@ -232,8 +231,8 @@ impl Conclusions<'_> {
         }
 
         if self.has_sent_overdue_tombstone {
-            if let Some(until_ms) = closing.legacy_until_ms {
-                store.age_like_legacy(until_ms, self.wall_ms);
+            if let Some(until) = closing.legacy_until {
+                store.age_like_legacy(until, self.wall);
             }
         }
     }

@@ -122,13 +122,13 @@ fn last_revision_of(params: &ExchangeParams, store: &Store, node: u32) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::store::Limits;
+    use crate::core::store::{Limits, WallTime};
 
     #[test]
     fn a_node_that_was_not_isolated_drops_nothing_whatever_a_peer_says() {
         let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
         let mut store = Store::new(1, 1, limits);
-        let _ = store.put("key", vec![1], None, 1_000);
+        let _ = store.put("key", vec![1], None, WallTime::from_unix_ms(1_000));
         let revision = store.set_checkpoint();
         let entry = store.entry("key").expect("it was just written");
         let confirmed_up_to = Some(entry.version);

@@ -7,7 +7,9 @@
 use super::params::ExchangeParams;
 use super::summary::IN_FLIGHT_FOR_MS;
 use super::turn::ONE_PACKET_BYTES;
-use crate::core::store::{Entry, KnownToHave, MAX_RECENT_KEY_BYTES, RECENT_FOR_MS, Store};
+use crate::core::store::{
+    Entry, KnownToHave, MAX_RECENT_KEY_BYTES, RECENT_FOR_MS, Store, WallTime,
+};
 use crate::core::wire::{Dialect, Message, announcement_bytes};
 
 /// What an exchange is opened for.
@@ -38,14 +40,14 @@ impl ExchangeKind {
 
     /// The recently updated entries that the peer is not `known` to have. The smallest come first,
     /// and entries of equal size keep the order of the updates.
-    pub(super) fn entries(self, store: &Store, wall_ms: u64, known: KnownToHave) -> Vec<&Entry> {
+    pub(super) fn entries(self, store: &Store, wall: WallTime, known: KnownToHave) -> Vec<&Entry> {
         let max_age_ms = match self {
             Self::AntiEntropy => IN_FLIGHT_FOR_MS,
             Self::Push { .. } => RECENT_FOR_MS,
         };
 
         let mut entries: Vec<&Entry> = Vec::new();
-        for update in store.recent_updates.for_hello(known, wall_ms, max_age_ms) {
+        for update in store.recent_updates.for_hello(known, wall, max_age_ms) {
             let Some(entry) = store.entry_stored_by(update) else { continue };
             if entry.key_bytes().len() <= MAX_RECENT_KEY_BYTES {
                 let place = entries.partition_point(|other| other.size() <= entry.size());

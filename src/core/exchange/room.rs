@@ -132,8 +132,8 @@ impl Room {
         let is_unchanged = |key: &StalemateKey| key.own_root == store.root().xor;
         let Some(key) = self.stalemate_key.filter(is_unchanged) else { return };
 
-        let has_moved_records =
-            summary.counted.sent + summary.counted.refused + summary.counted.postponed > 0;
+        let counted = &summary.counted;
+        let has_moved_records = counted.sent + counted.refused + counted.postponed > 0;
         if summary.is_complete() || !summary.is_either_side_full() || has_moved_records {
             return;
         }

@@ -164,7 +164,7 @@ mod tests {
     use crate::at_port;
     use crate::core::exchange::{Claimed, Completeness, Summary, Verified};
     use crate::core::gossip::{NodeSettings, ReadyTimeout};
-    use crate::core::store::Limits;
+    use crate::core::store::{Limits, WallTime};
 
     /// A node whose drain began at 7 s, and may take 5 s.
     struct Draining {
@@ -178,7 +178,7 @@ mod tests {
             let limits = Limits { max_store_bytes: 1 << 20, tombstone_ttl_ms: 1_000 };
             let mut store = Store::new(1, 1, limits);
             for _ in 0..writes {
-                let _ = store.put("key", [1].into(), None, 1_000);
+                let _ = store.put("key", [1].into(), None, WallTime::from_unix_ms(1_000));
             }
 
             let settings = NodeSettings {
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn writes_are_refused_once_others_have_what_there_was_when_the_drain_began() {
         let mut node = Draining::new(1, &[1]);
-        let _ = node.store.put("key", [2].into(), None, 2_000);
+        let _ = node.store.put("key", [2].into(), None, WallTime::from_unix_ms(2_000));
         assert_eq!(node.poll(7_001), HandingOver);
         assert!(!node.store.is_closed_to_writes());
 

@@ -331,7 +331,7 @@ impl GossipLoop {
         now_ms: u64,
     ) {
         let GossipState { members, lifecycle, rejoin, .. } = state;
-        let waiting = if lifecycle.is_draining() || rejoin.keeps_peers_waiting(now_ms) {
+        let demand = if lifecycle.is_draining() || rejoin.keeps_peers_waiting(now_ms) {
             SyncDemand::LastChance
         } else if awaited.is_some() || lifecycle.is_searching() {
             SyncDemand::Normal
@@ -341,7 +341,7 @@ impl GossipLoop {
 
         let drained = SyncPoint { call: 0, revision: drained_revision.unwrap_or(0) };
         let sync_point = drained.join(awaited.unwrap_or_default());
-        self.scheduler.set_sync_demand(waiting, sync_point, members, now_ms);
+        self.scheduler.set_sync_demand(demand, sync_point, members, now_ms);
     }
 
     fn choose_calls(&mut self, state: &mut GossipState, effects: &mut Effects, now_ms: u64) {

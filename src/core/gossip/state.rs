@@ -108,9 +108,8 @@ impl GossipState {
         // A starting node calls five times a second. If it has no room for the map, it slows down,
         // since the roll-out may stall for hours.
         let is_outgrown = self.lifecycle.outgrown_by(&self.members).is_some();
-        if let Some(plan) =
-            self.members.plan(peer).filter(|_| is_outgrown && summary.counted.taken == 0)
-        {
+        let was_futile = is_outgrown && summary.counted.taken == 0;
+        if let Some(plan) = self.members.plan(peer).filter(|_| was_futile) {
             plan.retry_at(uptime_ms + MAX_PAUSE_MS);
         }
 
@@ -137,8 +136,8 @@ impl GossipState {
 
         // A pod that has the keys of a degraded node says `starting` even while it serves.
         let inherits_degraded = summary.is_complete() && self.lifecycle.degraded_cause().is_some();
-        if summary.claimed.asks_for_addresses && (inherits_degraded || !summary.claimed.is_starting)
-        {
+        let has_caught_up = inherits_degraded || !summary.claimed.is_starting;
+        if summary.claimed.asks_for_addresses && has_caught_up {
             self.members.record_caught_up(caller);
         }
         concerns_scheduler

@@ -7,7 +7,7 @@
 use super::membership::{Member, Members, group};
 use super::state::GossipState;
 use crate::core::exchange::Summary;
-use crate::core::store::{MAX_CLOCKS, Store};
+use crate::core::store::{MAX_CLOCKS, Store, WallTime};
 
 impl GossipState {
     /// Gives the store the clock of a member that we have called. The store knows an address only
@@ -18,11 +18,8 @@ impl GossipState {
         address_hash: u64,
         summary: &Summary,
     ) -> bool {
-        let (Some(node), Some(offset_ms)) =
-            (summary.claimed.node, summary.verified.clock_offset_ms)
-        else {
-            return false;
-        };
+        let Some(node) = summary.claimed.node else { return false };
+        let Some(offset_ms) = summary.verified.clock_offset_ms else { return false };
 
         let mut rows = self.members.all().iter().filter(|peer| peer.node() == Some(node));
         let has_left_during_call = rows.clone().next().is_none();
@@ -47,9 +44,8 @@ impl GossipState {
 
     /// Tells the store which clocks have left, and whether there is any clock to wait for.
     fn release_clocks(&self, store: &mut Store) {
-        for node in
-            self.members.all().iter().filter(|peer| peer.is_draining()).filter_map(Member::node)
-        {
+        let draining = self.members.all().iter().filter(|peer| peer.is_draining());
+        for node in draining.filter_map(Member::node) {
             store.peer_clocks.record_drain(node);
         }
 
@@ -69,11 +65,11 @@ impl GossipState {
 
     /// Like [`Store::purge_expired`], but also purges the tombstones that have only been waiting
     /// for these peers.
-    pub fn purge_store(&mut self, store: &mut Store, wall_ms: u64) -> usize {
-        self.apply_tombstone_ttl(store, store.uptime_ms(wall_ms));
+    pub fn purge_store(&mut self, store: &mut Store, wall: WallTime) -> usize {
+        self.apply_tombstone_ttl(store, store.uptime_ms(wall));
         self.release_clocks(store);
         self.release_tombstones(store);
-        store.purge_expired(wall_ms)
+        store.purge_expired(wall)
     }
 
     /// Tells the store whose tombstone TTL applies now.

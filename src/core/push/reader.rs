@@ -7,7 +7,7 @@
 //! by echoing the line.
 
 use crate::core::exchange::{ExchangeParams, Fresh, Summary};
-use crate::core::store::{Entry, Merged, Store};
+use crate::core::store::{Entry, Merged, Store, WallTime};
 use crate::core::wire::{Extension, Message, Refusal};
 
 /// Merges the pushed records that arrive on one connection.
@@ -37,12 +37,12 @@ impl PushReader {
         params: &ExchangeParams,
         message: Message,
         _: Fresh,
-        wall_ms: u64,
+        wall: WallTime,
         summary: &mut Summary,
     ) -> Result<Option<Message>, Refusal> {
         match message {
             Message::Record(record) => {
-                let is_stored = self.merge(store, params, record, wall_ms, summary);
+                let is_stored = self.merge(store, params, record, wall, summary);
                 // We can pass on only what is in our store. Refusing tells the sender that the
                 // peers in our part of the tree will not get this record.
                 if !is_stored && self.is_passing_on() {
@@ -66,7 +66,7 @@ impl PushReader {
         store: &mut Store,
         params: &ExchangeParams,
         record: Entry,
-        wall_ms: u64,
+        wall: WallTime,
         summary: &mut Summary,
     ) -> bool {
         // A push does not say whether its sender is draining; only an exchange does.
@@ -78,9 +78,9 @@ impl PushReader {
 
         let version = record.version;
         let to_pass_on = if self.is_passing_on() { Some(record.item()) } else { None };
-        match store.merge(record, wall_ms) {
+        match store.merge(record, wall) {
             Merged::Taken => {
-                summary.count_taken(params, version, wall_ms);
+                summary.count_taken(params, version, wall);
                 store.recent_updates.set_sender_of_latest(self.sender);
                 store.recent_updates.queue_latest_for_push(self.height);
             }

@@ -7,6 +7,7 @@
 use super::change_log::{Change, ChangeKind, ChangeLog, Scope};
 use super::entry::Entry;
 use super::subscriptions::{Sleeper, Subscriptions, Topic, WakeAt, WatcherId};
+use super::time::Timestamp;
 
 /// The most changes in the log, and the most bytes of their keys.
 const MAX_CHANGES: usize = 4096;
@@ -24,7 +25,7 @@ pub struct Changes {
 impl Changes {
     /// Logs the change for watchers when `new` replaces `old`, unless both leave the key without a
     /// value.
-    pub(super) fn note_stored(&mut self, new: &Entry, old: Option<&Entry>, now_ms: u64) {
+    pub(super) fn note_stored(&mut self, new: &Entry, old: Option<&Entry>, now: Timestamp) {
         // Watchers learn of an expiry when the value becomes a tombstone, and not at the expiry
         // time. Until then they treat the expired value as present.
         let was_gone = old.is_none_or(Entry::is_tombstone);
@@ -33,7 +34,7 @@ impl Changes {
         }
 
         // Readers no longer see an expired value, so writing it again is a change.
-        let is_rewrite_of = |old: &Entry| old.has_value(now_ms) && old.value() == new.value();
+        let is_rewrite_of = |old: &Entry| old.has_value(now) && old.value() == new.value();
         let kind = match old {
             Some(old) if old.version >= new.version => ChangeKind::Expired,
             // The values are compared only while somebody watches.

@@ -3,14 +3,12 @@
 //! The clock follows the wall clock, but never goes back, and moves ahead of the versions that it
 //! sees from other nodes (Kulkarni et al., "Logical Physical Clocks", 2014).
 
-use super::version::{END_OF_TIME_MS, FRACTION_BITS, Version};
-use std::time::Duration;
+use super::time::{FRACTION_BITS, Timestamp, WallTime};
+use super::version::Version;
 
 /// How far received versions may advance our clock beyond the wall clock. A node that is years
 /// ahead must not drag the others along.
 pub const MAX_CLOCK_LEAD_MS: u64 = 10 * 60 * 1000;
-
-const NANOS_PER_MS: u64 = 1_000_000;
 
 /// A node's hybrid logical clock.
 #[derive(Clone, Debug)]
@@ -31,9 +29,8 @@ impl Clock {
     /// The version exceeds both our last reading and `current`, so a write beats the value that it
     /// replaces. If `current` is ahead of our clock, the version is one step after `current`, but
     /// the clock does not follow: writes to other keys are not dated in the future.
-    pub fn next(&mut self, wall: impl Into<WallTime>, current: Option<Version>) -> Option<Version> {
-        let wall = wall.into();
-        let wall_time = time_at(wall.ms) | u64::from(wall.fraction);
+    pub fn next(&mut self, wall: WallTime, current: Option<Version>) -> Option<Version> {
+        let wall_time = time_at(wall.uncorrected()) | u64::from(wall.fraction);
         let own_time = wall_time.max(self.last + 1);
         let time = match current {
             Some(current) => own_time.max(current.time + 1),
@@ -41,7 +38,7 @@ impl Clock {
         };
 
         let version = Version { time, node: self.node };
-        if version.ms() >= END_OF_TIME_MS {
+        if version.timestamp() >= Timestamp::END_OF_TIME {
             return None;
         }
 
@@ -50,25 +47,20 @@ impl Clock {
         Some(version)
     }
 
-    /// Moves the clock forward to a version from another node.
-    pub fn observe(&mut self, seen: Version, wall_ms: u64) {
-        let bound = time_at(wall_ms.saturating_add(MAX_CLOCK_LEAD_MS));
+    /// Moves the clock forward to a version from another node, but not far beyond `now`.
+    pub fn observe(&mut self, seen: Version, now: Timestamp) {
+        let bound = time_at(now.saturating_add(MAX_CLOCK_LEAD_MS));
         self.last = self.last.max(seen.time.min(bound));
     }
 
-    /// From now on no version is older than `ms`, even if the wall clock is set back.
-    pub fn advance_to(&mut self, ms: u64) {
-        self.last = self.last.max(time_at(ms));
+    /// From now on no version is older than `earliest`, even if the wall clock is set back.
+    pub fn advance_to(&mut self, earliest: Timestamp) {
+        self.last = self.last.max(time_at(earliest));
     }
 
     /// Whether all versions issued from now on exceed `version`, even if the store forgets it.
     pub fn has_reached(&self, version: Version) -> bool {
         version.time <= self.last
-    }
-
-    /// The greatest time issued or observed, in Unix milliseconds.
-    pub fn last_ms(&self) -> u64 {
-        self.last >> FRACTION_BITS
     }
 
     /// The greatest version that any node can have issued at the clock's last reading.
@@ -81,55 +73,39 @@ impl Clock {
     }
 }
 
-/// Converts Unix milliseconds to the clock's steps, stopping short of the end of time.
-fn time_at(ms: u64) -> u64 {
-    ms.min(END_OF_TIME_MS - 1) << FRACTION_BITS
-}
-
-/// A wall clock reading finer than a millisecond. Pods on one machine share a clock, so with this
-/// precision a write beats one that another pod acknowledged microseconds earlier.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct WallTime {
-    /// Unix milliseconds.
-    pub ms: u64,
-    /// The remainder, in steps of 2^-16 ms.
-    fraction: u16,
-}
-
-impl From<u64> for WallTime {
-    /// The beginning of a Unix millisecond.
-    fn from(ms: u64) -> Self {
-        Self { ms, fraction: 0 }
-    }
-}
-
-impl From<Duration> for WallTime {
-    fn from(since_epoch: Duration) -> Self {
-        let nanos = u64::from(since_epoch.subsec_nanos()) % NANOS_PER_MS;
-        let fraction = (nanos << FRACTION_BITS) / NANOS_PER_MS;
-        Self { ms: since_epoch.as_millis() as u64, fraction: fraction as u16 }
-    }
+/// Converts a timestamp to the clock's steps, stopping short of the end of time.
+fn time_at(timestamp: Timestamp) -> u64 {
+    timestamp.min(Timestamp::LAST_VALID).unix_ms() << FRACTION_BITS
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use proptest::prelude::*;
+    use std::time::Duration;
+
+    fn wall(unix_ms: u64) -> WallTime {
+        WallTime::from_unix_ms(unix_ms)
+    }
+
+    fn timestamp(unix_ms: u64) -> Timestamp {
+        Timestamp::from_unix_ms(unix_ms)
+    }
 
     proptest! {
         #![proptest_config(crate::fixed_seed(512))]
 
         #[test]
         fn a_write_beats_what_its_writer_knew(
-            walls in prop::collection::vec(0..END_OF_TIME_MS - 1, 1..20),
-            current in prop::option::of((0..END_OF_TIME_MS - 1, any::<u16>(), any::<u32>())),
+            walls in prop::collection::vec(0..Timestamp::LAST_VALID.unix_ms(), 1..20),
+            current in prop::option::of((0..Timestamp::LAST_VALID.unix_ms(), any::<u16>(), any::<u32>())),
         ) {
-            let current = current.map(|(ms, fraction, node)| Version::new(ms, fraction, node));
+            let current = current.map(|(ms, fraction, node)| Version::new(timestamp(ms), fraction, node));
             let mut clock = Clock::new(7);
             let mut previous = None;
 
-            for wall in walls {
-                let version = clock.next(wall, current).unwrap();
+            for wall_ms in walls {
+                let version = clock.next(wall(wall_ms), current).unwrap();
                 prop_assert!(Some(version) > current);
                 prop_assert!(Some(version) > previous);
 
@@ -144,57 +120,61 @@ mod tests {
 
     #[test]
     fn no_version_is_issued_past_the_end_of_time() {
-        let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 0);
-        assert_eq!(Clock::new(1).next(0, Some(last)), None);
-        assert!(Clock::new(1).next(u64::MAX, None).is_some(), "an absurd wall clock is bounded");
+        let last = Version::new(Timestamp::LAST_VALID, u16::MAX, 0);
+        assert_eq!(Clock::new(1).next(wall(0), Some(last)), None);
+        assert!(
+            Clock::new(1).next(wall(u64::MAX), None).is_some(),
+            "an absurd wall clock is bounded"
+        );
     }
 
     #[test]
     fn of_two_nodes_on_one_machine_the_later_write_wins() {
         let write = |node, ns: u64| {
             let since_epoch = Duration::from_nanos(1_800_000_000_000_000_000 + ns);
-            Clock::new(node).next(since_epoch, None).unwrap()
+            Clock::new(node).next(WallTime::from_unix_time(since_epoch), None).unwrap()
         };
 
         for (earlier_ns, later_ns) in [(0, 16), (500_000, 500_016), (999_984, 1_000_000)] {
             assert!(write(2, earlier_ns) < write(1, later_ns), "{earlier_ns} and {later_ns} ns");
         }
-        assert_eq!(write(1, 999_999).ms() % 1000, 0);
-        assert_eq!(write(1, 1_000_000).ms() % 1000, 1);
+        assert_eq!(write(1, 999_999).timestamp().unix_ms() % 1000, 0);
+        assert_eq!(write(1, 1_000_000).timestamp().unix_ms() % 1000, 1);
     }
 
     #[test]
     fn a_full_fraction_carries_into_the_milliseconds() {
         let mut clock = Clock::new(1);
-        let full = Version::new(1000, u16::MAX, 9);
-        assert_eq!(clock.next(500, Some(full)), Some(Version::new(1001, 0, 1)));
+        let full = Version::new(timestamp(1000), u16::MAX, 9);
+        assert_eq!(clock.next(wall(500), Some(full)), Some(Version::new(timestamp(1001), 0, 1)));
     }
 
     #[test]
     fn a_future_version_moves_the_clock_only_so_far() {
         let mut clock = Clock::new(1);
-        let wall_ms = 1_000_000;
+        let wall = wall(1_000_000);
+        let now = wall.uncorrected();
 
-        clock.observe(Version::new(wall_ms + 10 * MAX_CLOCK_LEAD_MS, 0, 2), wall_ms);
-        let own = clock.clone().next(wall_ms, None).unwrap();
-        assert_eq!(own.ms(), wall_ms + MAX_CLOCK_LEAD_MS);
+        clock.observe(Version::new(now + 10 * MAX_CLOCK_LEAD_MS, 0, 2), now);
+        let own = clock.clone().next(wall, None).unwrap();
+        assert_eq!(own.timestamp(), now + MAX_CLOCK_LEAD_MS);
 
         // Overwriting one value from the future does not date later writes in the future.
-        let future = Version::new(wall_ms + 100 * MAX_CLOCK_LEAD_MS, 0, 2);
-        assert!(clock.next(wall_ms, Some(future)).unwrap() > future);
-        assert!(clock.next(wall_ms, None).unwrap() < future);
+        let future = Version::new(now + 100 * MAX_CLOCK_LEAD_MS, 0, 2);
+        assert!(clock.next(wall, Some(future)).unwrap() > future);
+        assert!(clock.next(wall, None).unwrap() < future);
     }
 
     #[test]
     fn a_wall_clock_that_is_set_back_does_not_take_the_clock_back() {
         let mut clock = Clock::new(1);
-        clock.advance_to(1_000_000);
-        assert!(clock.next(995_000, None).unwrap().ms() >= 1_000_000);
+        clock.advance_to(timestamp(1_000_000));
+        assert!(clock.next(wall(995_000), None).unwrap().timestamp() >= timestamp(1_000_000));
 
-        clock.advance_to(900_000);
-        assert!(clock.next(995_000, None).unwrap().ms() >= 1_000_000);
+        clock.advance_to(timestamp(900_000));
+        assert!(clock.next(wall(995_000), None).unwrap().timestamp() >= timestamp(1_000_000));
 
-        clock.advance_to(u64::MAX);
-        assert_eq!(clock.next(0, None).unwrap().ms(), END_OF_TIME_MS - 1);
+        clock.advance_to(Timestamp::INFINITY);
+        assert_eq!(clock.next(wall(0), None).unwrap().timestamp(), Timestamp::LAST_VALID);
     }
 }

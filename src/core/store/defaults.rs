@@ -5,6 +5,7 @@
 
 use super::digest::key_hash;
 use super::entry::Entry;
+use super::time::Timestamp;
 use super::version::Version;
 use siphasher::sip::SipHasher13;
 
@@ -50,7 +51,7 @@ impl Defaults {
 
         // The version is dated 1970, with 48 bits of the hash as its fraction and its writer.
         let hash = content_hash(key, &value);
-        let version = Version::new(0, (hash >> 32) as u16, hash as u32);
+        let version = Version::new(Timestamp::BEGINNING, (hash >> 32) as u16, hash as u32);
 
         self.entries.insert(index, Entry::default_value(key, version, value));
         self.bytes += bytes;
@@ -108,9 +109,10 @@ fn content_hash(key: &str, value: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::store::time::WallTime;
     use crate::core::store::{Limits, Put, SHARDS, Store};
 
-    const WALL_MS: u64 = 1_700_000_000_000;
+    const WALL: WallTime = WallTime::from_unix_ms(1_700_000_000_000);
 
     fn defaults(pairs: &[(&str, &str)]) -> Defaults {
         let mut defaults = Defaults::default();
@@ -130,7 +132,7 @@ mod tests {
             let note = if entry.is_default() { " (default)" } else { "" };
             format!("{}{note}", entry.key())
         };
-        store.indexed().values("", None, WALL_MS).map(describe).collect()
+        store.indexed().values("", None, WALL).map(describe).collect()
     }
 
     fn changed_keys(store: &Store, seen: u64) -> Vec<String> {
@@ -141,30 +143,30 @@ mod tests {
     #[test]
     fn a_value_covers_the_default_and_a_deletion_uncovers_it() {
         let mut store = store();
-        store.set_defaults(defaults(&[("a", "default"), ("b", "other")]), WALL_MS);
-        assert_eq!(store.get("a", WALL_MS), Some(&b"default"[..]));
-        assert!(!store.has_stored_value("a", WALL_MS));
-        assert!(store.find("a", WALL_MS).unwrap().is_default());
+        store.set_defaults(defaults(&[("a", "default"), ("b", "other")]), WALL);
+        assert_eq!(store.get("a", WALL), Some(&b"default"[..]));
+        assert!(!store.has_stored_value("a", WALL));
+        assert!(store.find("a", WALL).unwrap().is_default());
         assert_eq!(listed(&mut store), ["a (default)", "b (default)"]);
 
-        assert!(matches!(store.put("a", b"v"[..].into(), None, WALL_MS), Put::Created(_)));
-        assert_eq!(store.get("a", WALL_MS), Some(&b"v"[..]));
+        assert!(matches!(store.put("a", b"v"[..].into(), None, WALL), Put::Created(_)));
+        assert_eq!(store.get("a", WALL), Some(&b"v"[..]));
         assert_eq!(listed(&mut store), ["a", "b (default)"]);
 
-        assert!(store.delete("a", WALL_MS).is_some());
-        assert_eq!(store.get("a", WALL_MS), Some(&b"default"[..]));
-        assert!(store.delete("a", WALL_MS).is_none(), "there is nothing left to delete");
+        assert!(store.delete("a", WALL).is_some());
+        assert_eq!(store.get("a", WALL), Some(&b"default"[..]));
+        assert!(store.delete("a", WALL).is_none(), "there is nothing left to delete");
 
-        let _ = store.put("a", b"v"[..].into(), Some(10), WALL_MS);
-        assert_eq!(store.get("a", WALL_MS + 9), Some(&b"v"[..]));
-        assert_eq!(store.get("a", WALL_MS + 10), Some(&b"default"[..]), "expired");
+        let _ = store.put("a", b"v"[..].into(), Some(10), WALL);
+        assert_eq!(store.get("a", WALL + 9), Some(&b"v"[..]));
+        assert_eq!(store.get("a", WALL + 10), Some(&b"default"[..]), "expired");
     }
 
     #[test]
     fn defaults_are_no_part_of_the_map() {
         let mut store = store();
         let empty_root = store.root();
-        store.set_defaults(defaults(&[("a", "1"), ("b", "2")]), WALL_MS);
+        store.set_defaults(defaults(&[("a", "1"), ("b", "2")]), WALL);
 
         assert_eq!(store.root(), empty_root);
         assert_eq!((store.bytes(), store.live(), store.revision()), (0, 0, 0));
@@ -174,14 +176,14 @@ mod tests {
     #[test]
     fn a_change_of_what_readers_see_is_noted_and_no_other() {
         let mut store = store();
-        store.set_defaults(defaults(&[("same", "1"), ("new", "1"), ("covered", "1")]), WALL_MS);
-        let _ = store.put("covered", b"v"[..].into(), None, WALL_MS);
+        store.set_defaults(defaults(&[("same", "1"), ("new", "1"), ("covered", "1")]), WALL);
+        let _ = store.put("covered", b"v"[..].into(), None, WALL);
         let seen = store.changes.watch();
 
-        store.set_defaults(defaults(&[("same", "1"), ("new", "2"), ("covered", "2")]), WALL_MS);
+        store.set_defaults(defaults(&[("same", "1"), ("new", "2"), ("covered", "2")]), WALL);
         assert_eq!(changed_keys(&store, seen), ["new"]);
 
-        store.set_defaults(Defaults::default(), WALL_MS);
+        store.set_defaults(Defaults::default(), WALL);
         let mut gone = changed_keys(&store, seen + 1);
         gone.sort();
         assert_eq!(gone, ["new", "same"]);
@@ -196,7 +198,7 @@ mod tests {
         assert_eq!(version(&one, "a"), version(&other, "a"));
         assert_ne!(version(&one, "c"), version(&other, "c"));
         assert_ne!(version(&one, "a"), version(&one, "b"));
-        assert!(version(&one, "a") < Version::new(1, 0, 0));
+        assert!(version(&one, "a") < Version::new(Timestamp::from_unix_ms(1), 0, 0));
 
         assert_ne!(one.digest(), other.digest());
         assert_eq!(one.digest(), defaults(&[("c", "1"), ("a", "1"), ("b", "1")]).digest());

@@ -251,6 +251,7 @@ impl fmt::Debug for Bucket {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::store::time::Timestamp;
     use proptest::prelude::*;
 
     /// The expected values may change only together with the protocol's version.
@@ -260,7 +261,10 @@ mod tests {
         assert_eq!(format!("{:016x}", key_hash("")), "07f5ef470c8c5fb6");
         assert_eq!(format!("{:016x}", key_hash("hello")), "75553c49ac5307fc");
 
-        let item = Item { hash: key_hash("hello"), version: Version::new(1_700_000_000_000, 1, 2) };
+        let item = Item {
+            hash: key_hash("hello"),
+            version: Version::new(Timestamp::from_unix_ms(1_700_000_000_000), 1, 2),
+        };
         assert_eq!(format!("{:016x}", item.fingerprint()), "98860c203308727e");
 
         let salted = item.salted_fingerprint(SALT);
@@ -271,8 +275,10 @@ mod tests {
     }
 
     fn any_item() -> impl Strategy<Value = Item> {
-        (any::<u64>(), 0u64..1000)
-            .prop_map(|(hash, ms)| Item { hash, version: Version::new(ms, 0, 1) })
+        (any::<u64>(), 0u64..1000).prop_map(|(hash, ms)| Item {
+            hash,
+            version: Version::new(Timestamp::from_unix_ms(ms), 0, 1),
+        })
     }
 
     proptest! {

@@ -16,6 +16,7 @@
 use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};
 use super::shards::{ShardCursor, Shards, shard_of};
+use super::time::Timestamp;
 use super::version::Version;
 
 /// Saving a new key can wait if its time to live is at most this: it would hardly outlast a reboot.
@@ -150,7 +151,7 @@ impl DirtySet {
         hash: u64,
         entry: &mut Entry,
         old: Option<&Entry>,
-        now_ms: u64,
+        now: Timestamp,
     ) {
         if self.scope == SaveScope::Nothing {
             entry.set_dirty(false);
@@ -159,13 +160,13 @@ impl DirtySet {
 
         // Only an expiry replaces an entry without a newer version.
         let has_merely_expired = old.is_some_and(|old| old.version >= entry.version);
-        let can_wait = has_merely_expired || is_short_lived(entry, old, now_ms);
+        let can_wait = has_merely_expired || is_short_lived(entry, old, now);
         let urgency = if can_wait { Urgency::Eventually } else { Urgency::Soon };
         let makes_dirty = self.scope.makes_dirty(entry, urgency);
         if makes_dirty {
             self.note_change(urgency);
         } else if self.scope.covers(entry) {
-            self.defer(entry, now_ms);
+            self.defer(entry, now);
         }
 
         // An expiry needs saving only if the value itself is still dirty. A value on disk has its
@@ -260,9 +261,9 @@ impl DirtySet {
 
     /// Records a deferred write, which the saving pod is expected to save within the interval. A
     /// value that expires before then is not recorded.
-    fn defer(&mut self, entry: &Entry, now_ms: u64) {
+    fn defer(&mut self, entry: &Entry, now: Timestamp) {
         let wait_ms = self.interval.wait_ms(Urgency::Eventually);
-        if entry.has_value(now_ms.saturating_add(wait_ms)) {
+        if entry.has_value(now.saturating_add(wait_ms)) {
             let due_ms = self.uptime_ms.saturating_add(wait_ms);
             self.deferred.truncate(1);
             self.deferred.push(DeferredWrite { item: entry.item(), due_ms });
@@ -439,7 +440,7 @@ impl DirtySet {
         shards: &mut Shards,
         record: &Entry,
         flushing: &DirtyCursor,
-        now_ms: u64,
+        now: Timestamp,
     ) {
         self.settle_deferred(record);
 
@@ -447,7 +448,7 @@ impl DirtySet {
         let Some(entry) = shards.get_mut(hash, record.key_bytes()) else { return };
 
         let is_saved = record.version >= entry.version
-            || urgency_beside(entry, Some(record), now_ms) < Urgency::Soon;
+            || urgency_beside(entry, Some(record), now) < Urgency::Soon;
         if is_saved {
             self.set_dirty_bit(shard_of(hash), entry, false);
         }
@@ -462,12 +463,11 @@ impl DirtySet {
     /// Clears the dirty bits in a shard that the current [`SaveScope`] does not need, after this
     /// pod has become a follower. Flushing entries in scope become dirty again, since the pod that
     /// saves from now on may lack them.
-    pub(super) fn narrow_dirty_set(&mut self, shards: &mut Shards, shard: usize, now_ms: u64) {
+    pub(super) fn narrow_dirty_set(&mut self, shards: &mut Shards, shard: usize, now: Timestamp) {
         for entry in shards.entries_mut(shard) {
             let is_open = entry.is_dirty() || entry.is_flushing();
             if is_open {
-                let is_in_scope =
-                    self.scope.makes_dirty(entry, urgency_beside(entry, None, now_ms));
+                let is_in_scope = self.scope.makes_dirty(entry, urgency_beside(entry, None, now));
                 self.set_dirty_bit(shard, entry, is_in_scope);
             }
         }
@@ -526,24 +526,24 @@ fn earlier(one_ms: Option<u64>, other_ms: Option<u64>) -> Option<u64> {
 }
 
 /// How soon an entry has to reach a disk that holds the older `record` of its key, or none.
-fn urgency_beside(entry: &Entry, record: Option<&Entry>, now_ms: u64) -> Urgency {
+fn urgency_beside(entry: &Entry, record: Option<&Entry>, now: Timestamp) -> Urgency {
     let can_wait = match entry.state() {
         EntryState::Expired { .. } | EntryState::EphemeralTombstone { .. } => {
-            record.is_none_or(|record| !record.has_value(now_ms))
+            record.is_none_or(|record| !record.has_value(now))
         }
-        _ => is_short_lived(entry, record, now_ms),
+        _ => is_short_lived(entry, record, now),
     };
     if can_wait { Urgency::Eventually } else { Urgency::Soon }
 }
 
 /// Whether the entry is a value that expires soon, and either is new or renews an expiring value.
-fn is_short_lived(entry: &Entry, old: Option<&Entry>, now_ms: u64) -> bool {
-    let EntryState::Expiring { expires_ms } = entry.state() else { return false };
-    let ttl_ms = expires_ms.saturating_sub(now_ms);
+fn is_short_lived(entry: &Entry, old: Option<&Entry>, now: Timestamp) -> bool {
+    let EntryState::Expiring { expires_at } = entry.state() else { return false };
+    let ttl_ms = expires_at.ms_since(now);
 
     match old {
-        Some(old) if old.has_value(now_ms) => {
-            let is_renewal = old.value_expires_ms().is_some_and(|old_ms| old_ms <= expires_ms);
+        Some(old) if old.has_value(now) => {
+            let is_renewal = old.value_expiry().is_some_and(|old_expiry| old_expiry <= expires_at);
             is_renewal && ttl_ms <= SHORT_RENEWAL_TTL_MS
         }
         _ => ttl_ms <= SHORT_NEW_TTL_MS,

@@ -8,6 +8,7 @@
 use super::dirty::Urgency;
 use super::entry::Entry;
 use super::expiry_watermarks::ExpiryWatermarks;
+use super::time::Timestamp;
 use super::version::Version;
 
 /// The most processes remembered.
@@ -81,7 +82,8 @@ impl Proof {
         self.receipts.note_stored(entry.version);
 
         // Any other value has expired by the time that the tombstone of its deletion is purged.
-        let may_need_proof = entry.has_value(entry.version.ms().saturating_add(tombstone_ttl_ms));
+        let may_need_proof =
+            entry.has_value(entry.version.timestamp().saturating_add(tombstone_ttl_ms));
         if may_need_proof {
             self.receipts.unconfirmed = self.receipts.unconfirmed.max(Some(entry.version));
         }
@@ -286,13 +288,13 @@ pub struct Checkpoints {
 
 impl Checkpoints {
     /// A time such that all current entries written before it existed at `revision`.
-    pub(super) fn all_existed_before_ms(&self, revision: u64) -> u64 {
+    pub(super) fn all_existed_before(&self, revision: u64) -> Timestamp {
         match self.at(revision) {
-            Some(Checkpoint { oldest_since: Some(oldest), .. }) => oldest.ms(),
+            Some(Checkpoint { oldest_since: Some(oldest), .. }) => oldest.timestamp(),
             // Nothing was stored since.
-            Some(Checkpoint { oldest_since: None, .. }) => u64::MAX,
+            Some(Checkpoint { oldest_since: None, .. }) => Timestamp::INFINITY,
             // Without a checkpoint, nothing is certain.
-            None => 0,
+            None => Timestamp::BEGINNING,
         }
     }
 
@@ -539,7 +541,7 @@ mod tests {
     }
 
     fn version(ms: u64) -> Version {
-        Version::new(ms, 0, 1)
+        Version::new(Timestamp::from_unix_ms(ms), 0, 1)
     }
 
     #[test]

@@ -73,15 +73,15 @@ impl SeenVersions {
         holder_watermarks: &ExpiryWatermarks,
         reporter_watermarks: Option<&ExpiryWatermarks>,
     ) -> bool {
-        let Some(expires_ms) = entry.value_expires_ms() else {
+        let Some(expires_at) = entry.value_expiry() else {
             return self.includes(entry.version);
         };
 
         // The holder's watermarks count too. A holder that had expired the value may have been
         // given a receipt without it, and then have restored the value from its files.
         let may_have_expired = reporter_watermarks
-            .is_none_or(|watermarks| watermarks.may_have_removed(expires_ms))
-            || holder_watermarks.may_have_removed(expires_ms);
+            .is_none_or(|watermarks| watermarks.may_have_removed(expires_at))
+            || holder_watermarks.may_have_removed(expires_at);
         self.by_watermarked_evidence.include(entry.version) && !may_have_expired
     }
 }

@@ -337,6 +337,7 @@ fn widen(table_bits: u32) -> u64 {
 mod tests {
     use super::*;
     use crate::core::store::digest::key_hash;
+    use crate::core::store::time::Timestamp;
     use crate::core::store::version::Version;
     use std::collections::BTreeSet;
 
@@ -360,7 +361,10 @@ mod tests {
         let keys: Vec<String> = (0..1000).map(|number| number.to_string()).collect();
         let mut shard = Shard::new(1);
         for key in &keys {
-            shard.replace(key_hash(key), Entry::lasting(key, Version::new(1, 2, 3), []));
+            shard.replace(
+                key_hash(key),
+                Entry::lasting(key, Version::new(Timestamp::from_unix_ms(1), 2, 3), []),
+            );
         }
 
         for (removed, key) in (1..).zip(&keys) {

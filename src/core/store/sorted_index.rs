@@ -15,6 +15,7 @@ use super::entry::Entry;
 use super::prefetch::visit_prefetched;
 use super::ranges::{Place, Range, Ranges};
 use super::shards::Shards;
+use super::time::Timestamp;
 use std::cell::Cell;
 use std::cmp::Ordering;
 
@@ -294,7 +295,7 @@ pub struct SpanIter<'a> {
     shards: &'a Shards,
     span: Span<'a>,
     /// Values that have expired by this time are left out.
-    now_ms: u64,
+    now: Timestamp,
     /// Keys with this prefix are left out too.
     skipped: Option<&'a str>,
     next_range: Option<Place>,
@@ -310,14 +311,14 @@ impl<'a> SpanIter<'a> {
         shards: &'a Shards,
         defaults: &'a Defaults,
         span: Span<'a>,
-        now_ms: u64,
+        now: Timestamp,
     ) -> Self {
         let start = span.prefix.max(span.after.unwrap_or_default());
         Self {
             sorted_index,
             shards,
             span,
-            now_ms,
+            now,
             skipped: None,
             next_range: Some(sorted_index.ranges.find(start)),
             values: Vec::with_capacity(MAX_RANGE_KEYS),
@@ -340,10 +341,10 @@ impl<'a> SpanIter<'a> {
 
     /// The next stored value. Reads further ranges until it finds one.
     fn peek_value(&mut self) -> Option<&'a Entry> {
-        let Self { sorted_index, shards, span, now_ms, skipped, .. } = *self;
+        let Self { sorted_index, shards, span, now, skipped, .. } = *self;
         let is_wanted = |entry: &Entry| {
             let is_skipped = |folder: &str| entry.key_bytes().starts_with(folder.as_bytes());
-            span.contains(entry) && entry.has_value(now_ms) && !skipped.is_some_and(is_skipped)
+            span.contains(entry) && entry.has_value(now) && !skipped.is_some_and(is_skipped)
         };
 
         while self.values.is_empty() {
@@ -423,7 +424,7 @@ mod tests {
     const QUOTA: u64 = 1 << 20;
 
     fn put(sorted_index: &mut SortedIndex, shards: &mut Shards, key: &str) {
-        let entry = Entry::lasting(key, Version::new(1, 2, 3), []);
+        let entry = Entry::lasting(key, Version::new(Timestamp::from_unix_ms(1), 2, 3), []);
         sorted_index.note_change(shards, key_hash(key), None, Some(&entry));
         shards.replace(key_hash(key), entry);
     }
@@ -458,7 +459,13 @@ mod tests {
 
         while !sorted_index.extend(&shards) {}
         let no_defaults = Defaults::default();
-        let values = SpanIter::new(&sorted_index, &shards, &no_defaults, Span::new("", None), 1);
+        let values = SpanIter::new(
+            &sorted_index,
+            &shards,
+            &no_defaults,
+            Span::new("", None),
+            Timestamp::from_unix_ms(1),
+        );
         assert_eq!(values.count(), 60 * 50);
     }
 }

@@ -21,7 +21,7 @@
 use super::extension::Extension;
 use super::message::{Hello, Message};
 use super::write::{write_record, write_without_attributes};
-use crate::core::store::{END_OF_TIME_MS, Entry, EntryState, VectorItem};
+use crate::core::store::{Entry, EntryState, Timestamp, VectorItem};
 
 /// The tombstone TTL of a peer that sends no `keeps` line.
 pub const USUAL_TOMBSTONE_TTL_MS: u64 = 24 * 3_600_000;
@@ -48,7 +48,7 @@ pub struct Dialect {
     /// The protocol version of the next exchange on this connection.
     next_version: u64,
     /// The initiator's clock at the hello.
-    began_ms: u64,
+    began_at: Timestamp,
     /// Whether this side, as the responder, has announced version 2 ahead of its records.
     has_announced_early: bool,
     /// Whether the peer has shown that it keeps expiry watermarks. Such a peer reads `?marks` and
@@ -66,7 +66,7 @@ pub struct Dialect {
 
     // The lines that precede the responder's `done`.
     tombstone_ttl_ms: Option<u64>,
-    legacy_until_ms: Option<u64>,
+    legacy_until: Option<Timestamp>,
     last_at: Option<u64>,
     earlier_at: Option<u64>,
 }
@@ -106,14 +106,14 @@ pub struct Closing {
     pub tombstone_ttl_ms: u64,
     /// Until when the responder purges tombstones as release 0.1.0 does; `None` if that cannot be
     /// told yet. It is meaningful only if the initiator has sent the tombstone of an expired value.
-    pub legacy_until_ms: Option<u64>,
+    pub legacy_until: Option<Timestamp>,
 }
 
 #[derive(Clone, Copy)]
 enum EphemeralFlag {
     Plain,
     /// The record deletes a value that would have expired at this time.
-    WithExpiry(u64),
+    WithExpiry(Timestamp),
 }
 
 impl Dialect {
@@ -123,7 +123,7 @@ impl Dialect {
             own_version,
             version: hello.version,
             next_version: hello.version,
-            began_ms: hello.clock_ms,
+            began_at: hello.clock.uncorrected(),
             ..Self::default()
         }
     }
@@ -153,7 +153,7 @@ impl Dialect {
     /// Whether [`Dialect::write_record`] would leave out the time of an expiry. Without that time,
     /// the peer could not raise its watermarks when it purges the tombstone.
     pub fn would_hide_expiry(&self, entry: &Entry) -> bool {
-        let is_expiry = entry.tombstone_start_ms().is_some() && !entry.is_early_tombstone();
+        let is_expiry = entry.tombstone_start().is_some() && !entry.is_early_tombstone();
         is_expiry && !self.carries_attributes()
     }
 
@@ -239,7 +239,7 @@ impl Dialect {
             Message::Extension(Extension::Unknown(_)) if self.is_upgrading() => {}
             Message::Extension(_) if !self.has_extensions() => return Heard::Invalid,
             Message::Extension(Extension::Unknown(_)) => {}
-            Message::Extension(Extension::Legacy(ms)) => self.legacy_until_ms = Some(ms),
+            Message::Extension(Extension::Legacy(until)) => self.legacy_until = Some(until),
 
             other => return Heard::Plain(other),
         }
@@ -248,10 +248,12 @@ impl Dialect {
 
     fn hear_record(&mut self, record: Entry, flag: Option<EphemeralFlag>) -> Entry {
         let record = match flag {
-            None if self.may_be_expiry(&record) => record.to_tombstone_from(record.version.ms()),
+            None if self.may_be_expiry(&record) => {
+                record.to_tombstone_from(record.version.timestamp())
+            }
             None => record,
-            Some(EphemeralFlag::WithExpiry(ms)) if record.is_tombstone() => {
-                record.to_tombstone_from(ms).with_ephemeral(true)
+            Some(EphemeralFlag::WithExpiry(expiry)) if record.is_tombstone() => {
+                record.to_tombstone_from(expiry).with_ephemeral(true)
             }
             Some(_) => record.with_ephemeral(true),
         };
@@ -267,7 +269,7 @@ impl Dialect {
     fn may_be_expiry(&self, record: &Entry) -> bool {
         let peer_sends_attributes =
             self.has_extensions() || self.is_upgrading() || self.peer_keeps_watermarks;
-        let is_fresh = record.version.ms().abs_diff(self.began_ms) <= FRESH_DELETION_MS;
+        let is_fresh = record.version.timestamp().ms_apart_from(self.began_at) <= FRESH_DELETION_MS;
         record.state() == EntryState::Deleted && !peer_sends_attributes && !is_fresh
     }
 
@@ -282,8 +284,9 @@ impl Dialect {
     }
 
     fn hear_keeps(&mut self, ms: u64, flag: Option<EphemeralFlag>) {
-        if flag.is_some() && ms < END_OF_TIME_MS {
-            self.ephemeral_flag = Some(EphemeralFlag::WithExpiry(ms));
+        let expiry = Timestamp::from_unix_ms(ms);
+        if flag.is_some() && expiry < Timestamp::END_OF_TIME {
+            self.ephemeral_flag = Some(EphemeralFlag::WithExpiry(expiry));
         } else if ms == self.assumed_tombstone_ttl_ms() {
             self.next_version = VERSION_WITH_EXTENSIONS;
         } else {
@@ -297,8 +300,7 @@ impl Dialect {
 
     fn closing(&self, node: u32, ahead_ms: i64, taken: u64) -> Closing {
         // A responder that has not said `?legacy` runs release 0.1.0, unless it could not say so.
-        let legacy_until_ms =
-            if self.is_upgrading() { None } else { Some(self.legacy_until_ms.unwrap_or(u64::MAX)) };
+        let legacy_until = self.legacy_until.unwrap_or(Timestamp::INFINITY);
 
         Closing {
             node,
@@ -307,7 +309,7 @@ impl Dialect {
             revision_at_hello: self.last_at,
             final_revision: self.earlier_at,
             tombstone_ttl_ms: self.assumed_tombstone_ttl_ms(),
-            legacy_until_ms,
+            legacy_until: (!self.is_upgrading()).then_some(legacy_until),
         }
     }
 
@@ -323,8 +325,8 @@ impl Dialect {
 
             // Older releases take this number for a TTL until the next `keeps` line, and keep an
             // ordinary tombstone.
-            if let EntryState::EarlyTombstone { value_expiry_ms: Some(expiry_ms) } = entry.state() {
-                Message::Keeps(expiry_ms).write(out);
+            if let EntryState::EarlyTombstone { value_expiry: Some(expiry) } = entry.state() {
+                Message::Keeps(expiry.unix_ms()).write(out);
             }
         }
         write_without_attributes(out, entry);
@@ -362,8 +364,8 @@ impl Dialect {
 
         self.write_ttl_and_version(out, tombstone_ttl_ms);
 
-        if let Some(until_ms) = closing.legacy_until_ms.filter(|_| self.has_heard_expired) {
-            self.write_extensions(out, vec![Extension::Legacy(until_ms)]);
+        if let Some(until) = closing.legacy_until.filter(|_| self.has_heard_expired) {
+            self.write_extensions(out, vec![Extension::Legacy(until)]);
         }
         self.write_extensions(out, extensions);
 

@@ -6,7 +6,7 @@
 //! it to peers that would refuse it.
 
 use super::words::{Words, parse_address, parse_decimal};
-use crate::core::store::{ExpiryWatermarks, MAX_EXPIRY_WATERMARKS, Size};
+use crate::core::store::{ExpiryWatermarks, MAX_EXPIRY_WATERMARKS, Size, Timestamp};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -25,7 +25,7 @@ pub enum Extension {
     Uptime(u64),
     /// `?legacy UNTIL`: the responder understands `?expired`, but ignores that attribute until the
     /// Unix millisecond UNTIL, because one of its peers runs an older release.
-    Legacy(u64),
+    Legacy(Timestamp),
     /// `?map CLAIM`: whether the responder has the whole map.
     Map(MapStatus),
     /// `?silent ADDRESS …`: these pods have not answered the initiator. It asks whether they have
@@ -76,7 +76,9 @@ impl Extension {
             "?news" => (words.height().map(Self::Push), "?news HEIGHT"),
             "?name" => (words.name().map(Self::Name), "?name NAME"),
             "?uptime" => (words.number().map(Self::Uptime), "?uptime MS"),
-            "?legacy" => (words.number().map(Self::Legacy), "?legacy UNTIL"),
+            "?legacy" => {
+                (words.number().map(Timestamp::from_unix_ms).map(Self::Legacy), "?legacy UNTIL")
+            }
             "?map" => (parse_map_status(words).map(Self::Map), "?map CLAIM"),
             "?silent" => {
                 let addresses = words.remaining(MAX_SILENT_ADDRESSES, parse_address);
@@ -119,9 +121,8 @@ fn parse_size(words: &mut Words<'_>) -> Option<Size> {
 }
 
 fn parse_watermarks(words: &mut Words<'_>) -> Option<ExpiryWatermarks> {
-    let watermarks_ms =
-        words.remaining(MAX_EXPIRY_WATERMARKS, |word| parse_decimal(word.as_bytes()))?;
-    ExpiryWatermarks::from_ascending(watermarks_ms)
+    let parse = |word: &str| parse_decimal(word.as_bytes()).map(Timestamp::from_unix_ms);
+    ExpiryWatermarks::from_ascending(words.remaining(MAX_EXPIRY_WATERMARKS, parse)?)
 }
 
 /// The line without its line feed.
@@ -131,7 +132,7 @@ impl fmt::Display for Extension {
             Self::Push(height) => write!(f, "?news {height}"),
             Self::Name(name) => write!(f, "?name {name}"),
             Self::Uptime(ms) => write!(f, "?uptime {ms}"),
-            Self::Legacy(until_ms) => write!(f, "?legacy {until_ms}"),
+            Self::Legacy(until) => write!(f, "?legacy {}", until.unix_ms()),
             Self::Map(MapStatus::Starting) => f.write_str("?map starting"),
             Self::Map(MapStatus::Unread) => f.write_str("?map unread"),
             Self::Map(MapStatus::Degraded { left_ms }) => write!(f, "?map doubted {left_ms}"),
@@ -144,7 +145,7 @@ impl fmt::Display for Extension {
             Self::Mixed { ago_ms } => write!(f, "?mixed {ago_ms}"),
             Self::Watermarks(watermarks) => {
                 f.write_str("?marks")?;
-                watermarks.all().iter().try_for_each(|watermark_ms| write!(f, " {watermark_ms}"))
+                watermarks.all().iter().try_for_each(|mark| write!(f, " {}", mark.unix_ms()))
             }
             Self::Keeps { ttl_ms, pod } => write!(f, "?keeps {ttl_ms} {pod}"),
             Self::Size(Size { max_bytes, value_bytes, tombstone_bytes }) => {

@@ -2,7 +2,7 @@
 //! under one lock of the store.
 
 use super::extension::Extension;
-use crate::core::store::{Bucket, Entry, FAN_OUT, Item, NodeRevision, Version, shard_of};
+use crate::core::store::{Bucket, Entry, FAN_OUT, Item, NodeRevision, Version, WallTime, shard_of};
 use std::fmt;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -107,8 +107,8 @@ pub struct Hello {
     pub cluster: Box<str>,
     /// The id of the initiator's process.
     pub node: u32,
-    /// The initiator's wall clock in Unix milliseconds. The responder does not trust it.
-    pub clock_ms: u64,
+    /// The initiator's wall clock. The responder does not trust it.
+    pub clock: WallTime,
     /// How many entries the initiator has, tombstones included.
     pub count: u64,
     /// The XOR of the fingerprints of all those entries.

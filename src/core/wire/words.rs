@@ -4,7 +4,7 @@
 //! Each value has one canonical form. The parsers return `None` for any other form, such as a
 //! leading zero or upper-case hex digits.
 
-use crate::core::store::{Bucket, END_OF_TIME_MS, Version, parse_hex};
+use crate::core::store::{Bucket, Timestamp, Version, parse_hex};
 use std::net::IpAddr;
 
 /// The longest cluster name.
@@ -70,8 +70,8 @@ impl<'a> Words<'a> {
         parse_node(self.next()?)
     }
 
-    pub fn time_ms(&mut self) -> Option<u64> {
-        parse_time_ms(self.next()?)
+    pub fn timestamp(&mut self) -> Option<Timestamp> {
+        parse_timestamp(self.next()?)
     }
 
     pub fn bucket(&mut self) -> Option<Bucket> {
@@ -152,7 +152,8 @@ pub(super) fn parse_hash(word: &[u8]) -> Option<u64> {
     parse_hex(word, HASH_DIGITS)
 }
 
-/// Unix milliseconds before [`END_OF_TIME_MS`].
-pub(super) fn parse_time_ms(word: &[u8]) -> Option<u64> {
-    parse_hex(word, TIME_DIGITS).filter(|&ms| ms < END_OF_TIME_MS)
+/// Unix milliseconds before [`Timestamp::END_OF_TIME`].
+pub(super) fn parse_timestamp(word: &[u8]) -> Option<Timestamp> {
+    let time = Timestamp::from_unix_ms(parse_hex(word, TIME_DIGITS)?);
+    (time < Timestamp::END_OF_TIME).then_some(time)
 }

@@ -123,9 +123,9 @@ fn encode_caching_fields(head: &mut HeadBuffer, response: &Response, now_s: u64)
         head.push(b"\"\r\n");
     }
 
-    if let Some(modified_ms) = response.modified_ms {
+    if let Some(modified_at) = response.modified_at {
         // A version may be ahead of the clock, but this date must not be (RFC 9110, section 8.8.2).
-        let modified_s = (modified_ms / 1_000).min(now_s);
+        let modified_s = (modified_at.unix_ms() / 1_000).min(now_s);
         encode_field(head, b"Last-Modified: ", &http_date(modified_s));
     }
 
@@ -148,7 +148,7 @@ fn encode_map_fields(head: &mut HeadBuffer, response: &Response, author_pod: Opt
         }
     }
     if let Some(version) = response.deletion {
-        let time = UNIX_EPOCH + Duration::from_millis(version.ms());
+        let time = UNIX_EPOCH + Duration::from_millis(version.timestamp().unix_ms());
         write!(head, "Deleted-At: {}\r\n", humantime::format_rfc3339_millis(time));
         encode_field(head, b"Deleted-By: ", &node_id(version.node()));
         if let Some(pod) = author_pod {

@@ -6,7 +6,7 @@
 
 mod scan;
 
-use super::state::{Node, wall_ms};
+use super::state::{Node, wall_time};
 use scan::DirScan;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -104,7 +104,7 @@ impl DefaultsDir {
         log::info!("{count} defaults from {}, digest {digest:016x}", self.path.display());
 
         // The binding delays freeing the old defaults until the store is unlocked.
-        let _old_defaults = node.store().set_defaults(scan.defaults, wall_ms());
+        let _old_defaults = node.store().set_defaults(scan.defaults, wall_time());
         self.applied = Some(findings);
     }
 }

@@ -6,9 +6,9 @@
 
 use super::folder::SnapshotFolder;
 use crate::config::Config;
-use crate::core::disk::{FoundFiles, SaveInterval, restore};
-use crate::core::store::Store;
-use crate::node::state::{Node, empty_store, wall_ms};
+use crate::core::disk::{FoundFiles, restore};
+use crate::core::store::{SaveInterval, Store};
+use crate::node::state::{Node, empty_store, wall_time};
 use crate::sys::sync::lock;
 use std::sync::Mutex;
 
@@ -57,23 +57,23 @@ impl Loading {
     fn read(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
         // The clocks are read once. To a store that knew a later time, this one would precede its
         // start, and a later uptime would look like a step of the wall clock.
-        let now_ms = wall_ms();
+        let wall = wall_time();
         let uptime_ms = node.uptime_ms();
 
         let id = node.store().node();
         let empty = || {
             let mut store = empty_store(&node.config, id);
-            store.note_time(now_ms, uptime_ms);
+            store.note_time(wall, uptime_ms);
             store
         };
-        lock(&self.state).store.as_mut()?.note_time(now_ms, uptime_ms);
+        lock(&self.state).store.as_mut()?.note_time(wall, uptime_ms);
 
         let with_store = &mut |step: &mut dyn FnMut(&mut Store)| {
             let mut state = lock(&self.state);
             state.has_advanced = true;
             state.store.as_mut().map(step);
         };
-        let (former_ids, found) = restore(folder, &node.config.cluster, with_store, &empty, now_ms);
+        let (former_ids, found) = restore(folder, &node.config.cluster, with_store, &empty, wall);
 
         let restored = lock(&self.state).store.take()?;
         let mut store = Some(node.store()).filter(|store| is_untouched(store))?;

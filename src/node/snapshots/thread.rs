@@ -7,8 +7,8 @@ use crate::core::disk::{
     CURRENT, SaveOutcome, SaveReason, Saver, SaverHost, SnapshotStatus, UnreadyMarker, Volume,
     VolumeLock,
 };
-use crate::core::store::{NodeRevision, Store};
-use crate::node::state::{Node, wall_ms};
+use crate::core::store::{NodeRevision, Store, WallTime};
+use crate::node::state::{Node, wall_time};
 use crate::sys::sync::lock;
 use std::io;
 use std::path::Path;
@@ -71,7 +71,7 @@ impl<'a> SnapshotThread<'a> {
         found.iter().for_each(|found| reporter.report_found(found));
         let found = found.unwrap_or_default();
         let (unready_marker, loaded) =
-            UnreadyMarker::find(&mut folder, found.names().count() > 0, wall_ms());
+            UnreadyMarker::find(&mut folder, found.names().count() > 0, wall_time());
 
         let interval = save_interval(&node.config);
         let host = &mut Pacer::new(node);
@@ -166,7 +166,7 @@ impl<'a> SnapshotThread<'a> {
     fn save_and_mark(&mut self, request: Option<SaveReason>) -> SaveStatus {
         let state = self.node.state();
         let snapshot_status =
-            SnapshotStatus::of(&state.lifecycle, self.node.uptime_ms(), wall_ms());
+            SnapshotStatus::of(&state.lifecycle, self.node.uptime_ms(), wall_time());
         self.was_degraded = state.lifecycle.degraded_cause().is_some();
         drop(state);
 
@@ -303,7 +303,7 @@ impl<'a> Pacer<'a> {
 }
 
 impl SaverHost for Pacer<'_> {
-    fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64)) {
+    fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, WallTime)) {
         let now = Instant::now();
         let is_slice_over = now - self.awake_since > SLICE;
         let may_sleep = now - self.pacing_since < MAX_PACING;
@@ -314,7 +314,7 @@ impl SaverHost for Pacer<'_> {
 
         // Not `store_after_others`: a step is as short as a request, and if each one let the
         // waiting threads go first, a busy node would never finish its save.
-        step(&mut self.node.store(), wall_ms());
+        step(&mut self.node.store(), wall_time());
     }
 
     fn former_ids(&self) -> Vec<NodeRevision> {

@@ -2,7 +2,7 @@
 
 use super::{hello, turn};
 use crate::support::{
-    FRESH, WALL_MS, call, contents, exchange_as, isolated_member, member, seen, store, store_with,
+    FRESH, WALL, call, contents, exchange_as, isolated_member, member, seen, store, store_with,
     values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next, ResponderTrust};
@@ -15,12 +15,9 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
     let addresses = Message::Peers(vec![[10, 0, 0, 1].into()]);
     let mut ours = store_with(1, &values("key", 3));
 
-    let mut initiator = call(member(), &mut ours, WALL_MS);
+    let mut initiator = call(member(), &mut ours, WALL);
     turn(&mut initiator, &mut ours);
-    assert_eq!(
-        initiator.receive(&mut ours, addresses.clone(), FRESH, WALL_MS),
-        Err(Refusal::Grammar)
-    );
+    assert_eq!(initiator.receive(&mut ours, addresses.clone(), FRESH, WALL), Err(Refusal::Grammar));
 
     let mut responder = Exchange::respond(member());
     for (message, verdict) in [
@@ -30,7 +27,7 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
         (Message::End, Ok(Next::Speak)),
         (request, Err(Refusal::Grammar)),
     ] {
-        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL_MS), verdict);
+        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL), verdict);
     }
 }
 
@@ -42,7 +39,7 @@ fn what_is_said_at_an_unlisted_address_is_merged_and_counts_for_nothing() {
         let mut theirs = store_with(2, &values("key", 30));
         let newcomer = ExchangeParams { trust, map_status: MapStatus::Starting, ..member() };
 
-        let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL_MS);
+        let outcome = exchange_as((&mut ours, newcomer), (&mut theirs, member()), WALL);
         let summary = outcome.initiator;
 
         assert!(summary.is_complete() && ours.root() == theirs.root());
@@ -66,7 +63,7 @@ fn no_entry_is_purged_on_the_word_of_an_unlisted_address() {
         theirs.proof.version_vector.record(seen(1, revision));
         let isolated = ExchangeParams { trust, ..isolated_member() };
 
-        let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL_MS);
+        let outcome = exchange_as((&mut ours, isolated), (&mut theirs, member()), WALL);
 
         let purged = if is_trusted { 1 } else { 0 };
         assert_eq!(outcome.initiator.counted.purged, purged as u64);

@@ -2,9 +2,9 @@
 //! prompt.
 
 use super::{hello, turn};
-use crate::support::{FRESH, WALL_MS, call, member, store};
+use crate::support::{FRESH, WALL, call, member, store};
 use gossip_sidecar::internals::core::exchange::Exchange;
-use gossip_sidecar::internals::core::store::MAX_CLOCK_AGE_MS;
+use gossip_sidecar::internals::core::store::{MAX_CLOCK_AGE_MS, WallTime};
 use gossip_sidecar::internals::core::wire::Message;
 
 /// The offset that an initiator measures if a responder reports `ahead_ms`, `took_ms` after the
@@ -16,17 +16,21 @@ fn offset_ms(ahead_ms: i64, took_ms: u64) -> Option<i64> {
 /// Like [`offset_ms`], but the initiator's clock is set forward by `set_by_ms` before the reply.
 fn offset_after_jump_ms(ahead_ms: i64, took_ms: u64, set_by_ms: i64) -> Option<i64> {
     let mut ours = store(1);
-    ours.note_time(WALL_MS, 0);
-    let mut initiator = call(member(), &mut ours, WALL_MS);
+    ours.note_time(WALL, 0);
+    let mut initiator = call(member(), &mut ours, WALL);
     turn(&mut initiator, &mut ours);
 
     let done = Message::Done { node: 2, ahead_ms, taken: 0 };
-    let wall_ms = (WALL_MS + took_ms).saturating_add_signed(set_by_ms);
-    ours.note_time(wall_ms, took_ms);
-    let _ = initiator.receive(&mut ours, done, FRESH, wall_ms);
+    let wall = set_by(WALL + took_ms, set_by_ms);
+    ours.note_time(wall, took_ms);
+    let _ = initiator.receive(&mut ours, done, FRESH, wall);
 
     assert!(initiator.summary().is_complete());
     initiator.summary().verified.clock_offset_ms
+}
+
+fn set_by(wall: WallTime, forward_ms: i64) -> WallTime {
+    WallTime::from_unix_ms(wall.unix_ms().saturating_add_signed(forward_ms))
 }
 
 #[test]
@@ -34,18 +38,13 @@ fn a_responder_says_how_far_its_clock_is_ahead_of_the_hello() {
     for ahead_ms in [0, 7, -20_000] {
         let mut ours = store(1);
         let mut theirs = store(2);
-        let mut initiator = call(member(), &mut ours, WALL_MS);
+        let mut initiator = call(member(), &mut ours, WALL);
         let said = turn(&mut initiator, &mut ours);
 
         let mut responder = Exchange::respond(member());
         let mut input = &said[..];
         while let Ok(message) = Message::read(&mut input) {
-            let _ = responder.receive(
-                &mut theirs,
-                message,
-                FRESH,
-                WALL_MS.saturating_add_signed(ahead_ms),
-            );
+            let _ = responder.receive(&mut theirs, message, FRESH, set_by(WALL, ahead_ms));
         }
         let said = turn(&mut responder, &mut theirs);
 
@@ -75,26 +74,26 @@ fn an_initiators_own_clock_may_be_set_before_the_reply() {
     assert_eq!(offset_after_jump_ms(100, 200, 5_000), Some(-5_000));
     assert_eq!(offset_after_jump_ms(100, 200, -5_000), Some(5_000));
 
-    let late_ms = MAX_CLOCK_AGE_MS + 400;
+    let late = MAX_CLOCK_AGE_MS + 400;
     let set_by_ms = -700;
-    assert_eq!(offset_after_jump_ms(700, late_ms, set_by_ms), None, "it only seems to be fresh");
+    assert_eq!(offset_after_jump_ms(700, late, set_by_ms), None, "it only seems to be fresh");
 }
 
 #[test]
 fn an_initiators_clock_is_not_believed() {
     let mut ours = store(1);
-    let late_ms = WALL_MS + 20_000;
+    let late = WALL + 20_000;
 
     for node in 2..9 {
         let mut responder = Exchange::respond(member());
         for message in [hello(node), Message::End] {
-            let _ = responder.receive(&mut ours, message, FRESH, late_ms);
+            let _ = responder.receive(&mut ours, message, FRESH, late);
         }
         turn(&mut responder, &mut ours);
         assert_eq!(responder.summary().verified.clock_offset_ms, None);
     }
 
-    assert_eq!(ours.cluster_time_ms(late_ms), late_ms);
+    assert_eq!(ours.cluster_time(late), late.uncorrected());
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! What each role may report about the peer after an exchange.
 
 use crate::support::{
-    WALL_MS, exchange, exchange_as, exchange_with, member, store, store_with, values,
+    WALL, exchange, exchange_as, exchange_with, member, store, store_with, values,
 };
 use gossip_sidecar::internals::core::exchange::ExchangeParams;
 use gossip_sidecar::internals::core::wire::MapStatus;
@@ -14,7 +14,7 @@ fn only_the_initiator_takes_the_exchange_for_a_confirmation() {
         let mut initiator = store_with(1, &both[..initiator_has]);
         let mut responder = store_with(2, &both[..responder_has]);
 
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
 
         assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
         assert!(outcome.initiator.verified.is_confirmed_by_peer, "the responder reported `done`");
@@ -32,9 +32,9 @@ fn an_exchange_covers_what_there_was_before_it() {
     let mut initiator = store(1);
     let mut responder = store_with(2, &values("key", 3));
 
-    let _ = initiator.put("k", Vec::new(), None, WALL_MS);
+    let _ = initiator.put("k", Vec::new(), None, WALL);
 
-    let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+    let outcome = exchange(&mut initiator, &mut responder, WALL);
     assert_eq!((outcome.initiator.revision, initiator.revision()), (1, 4));
 }
 
@@ -44,7 +44,7 @@ fn what_is_ordinary_is_not_said() {
     let mut initiator = store_with(1, &records);
     let mut responder = store_with(2, &records);
 
-    let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+    let outcome = exchange(&mut initiator, &mut responder, WALL);
 
     for summary in [outcome.initiator, outcome.responder] {
         assert!(!summary.claimed.is_starting && !summary.claimed.is_draining);
@@ -65,7 +65,7 @@ fn both_sides_say_that_they_are_starting() {
         let responder_starts = responder_is.map_status == MapStatus::Starting;
 
         let outcome =
-            exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL_MS);
+            exchange_as((&mut initiator, initiator_is), (&mut responder, responder_is), WALL);
 
         assert_eq!(outcome.responder.claimed.is_starting, initiator_starts);
         assert_eq!(outcome.initiator.claimed.is_starting, responder_starts);
@@ -86,16 +86,16 @@ fn a_node_that_drains_says_so_in_either_role_and_confirms_nothing() {
     for initiator_drains in [true, false] {
         let mut initiator = store(1);
         let mut responder = store(2);
-        let _ = initiator.put("k", Vec::new(), None, WALL_MS);
+        let _ = initiator.put("k", Vec::new(), None, WALL);
         let draining = if initiator_drains { &mut initiator } else { &mut responder };
         draining.begin_drain();
 
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
 
         assert_eq!(outcome.responder.claimed.is_draining, initiator_drains);
         assert_eq!(outcome.initiator.claimed.is_draining, !initiator_drains);
         assert_eq!(outcome.initiator.verified.is_confirmed_by_peer, initiator_drains);
-        assert!(outcome.initiator.is_complete() && responder.get("k", WALL_MS).is_some());
+        assert!(outcome.initiator.is_complete() && responder.get("k", WALL).is_some());
     }
 }
 
@@ -105,13 +105,13 @@ fn a_drain_that_begins_within_an_exchange_covers_what_was_taken_or_is_said() {
     for drain_step in 0..20 {
         let mut initiator = store_with(1, &values("key", 30));
         let mut responder = store_with(2, &values("other", 30));
-        let _ = initiator.put("k", Vec::new(), None, WALL_MS);
+        let _ = initiator.put("k", Vec::new(), None, WALL);
 
         let mut steps = 0;
         let outcome = exchange_with(
             (&mut initiator, member()),
             (&mut responder, member()),
-            WALL_MS,
+            WALL,
             &mut |_, responder, _| {
                 if steps == drain_step {
                     responder.begin_drain();

@@ -2,12 +2,12 @@
 
 use super::{any_learned, any_step, hello, store_that_learned, turn, written};
 use crate::support::{
-    FRESH, WALL_MS, assert_consistent, contents, exchange, exchange_with, fixed_seed, freshest,
+    FRESH, WALL, assert_consistent, contents, exchange, exchange_with, fixed_seed, freshest,
     keys_in, member, store, store_with, values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, MAX_LISTED_ENTRIES, Next};
 use gossip_sidecar::internals::core::store::{
-    Bucket, END_OF_TIME_MS, KnownToHave, Put, RECENT_FOR_MS, key_hash,
+    Bucket, KnownToHave, Put, RECENT_FOR_MS, Timestamp, WallTime, key_hash,
 };
 use gossip_sidecar::internals::core::wire::Message;
 use proptest::collection::vec;
@@ -26,9 +26,9 @@ proptest! {
         let expected = freshest([contents(&initiator), contents(&responder)]);
         let updates = &initiator.recent_updates;
         let initiator_recent =
-            updates.for_hello(KnownToHave::default(), WALL_MS, RECENT_FOR_MS).len();
+            updates.for_hello(KnownToHave::default(), WALL, RECENT_FOR_MS).len();
 
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
 
         prop_assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
         prop_assert_eq!(&contents(&initiator), &expected);
@@ -47,7 +47,7 @@ proptest! {
         prop_assert_eq!(outcome.responder.verified.clock_offset_ms, None);
 
         // Once the stores are equal, an exchange ends after one round trip.
-        let idle = exchange(&mut initiator, &mut responder, WALL_MS + RECENT_FOR_MS + 1);
+        let idle = exchange(&mut initiator, &mut responder, WALL + RECENT_FOR_MS + 1);
         prop_assert_eq!(idle.round_trips(), 1);
     }
 }
@@ -68,10 +68,10 @@ proptest! {
         let outcome = exchange_with(
             (&mut initiator, member()),
             (&mut responder, member()),
-            WALL_MS,
+            WALL,
             &mut |initiator, responder, _| {
                 if let Some(step) = steps.next() {
-                    step.apply(initiator, responder, WALL_MS);
+                    step.apply(initiator, responder, WALL);
                     states.push(contents(initiator));
                     states.push(contents(responder));
                 }
@@ -95,7 +95,7 @@ proptest! {
         // Nothing is lost or invented, and the next exchange makes the stores equal.
         let expected = freshest(states);
         prop_assert_eq!(&freshest([contents(&initiator), contents(&responder)]), &expected);
-        prop_assert!(exchange(&mut responder, &mut initiator, WALL_MS + 1).responder.is_complete());
+        prop_assert!(exchange(&mut responder, &mut initiator, WALL + 1).responder.is_complete());
         prop_assert_eq!(&contents(&initiator), &expected);
         prop_assert_eq!(&contents(&responder), &expected);
     }
@@ -119,7 +119,7 @@ proptest! {
             let interrupted = exchange_with(
                 (&mut initiator, member()),
                 (&mut responder, member()),
-                WALL_MS,
+                WALL,
                 &mut |_, _, messages| {
                     if messages < stops_after {
                         ControlFlow::Continue(())
@@ -136,7 +136,7 @@ proptest! {
             let left = [contents(&initiator), contents(&responder)];
             prop_assert_eq!(freshest(left), expected.clone(), "{} messages", stops_after);
 
-            let next = exchange(&mut initiator, &mut responder, WALL_MS + 1);
+            let next = exchange(&mut initiator, &mut responder, WALL + 1);
             prop_assert!(next.initiator.is_complete());
             prop_assert_eq!(&contents(&initiator), &expected);
             prop_assert_eq!(&contents(&responder), &expected);
@@ -155,7 +155,7 @@ fn equal_stores_agree_in_one_round_trip() {
         let mut initiator = store_with(1, &records);
         let mut responder = store_with(2, &records);
 
-        let idle = exchange(&mut initiator, &mut responder, WALL_MS);
+        let idle = exchange(&mut initiator, &mut responder, WALL);
 
         assert_eq!(idle.round_trips(), 1, "{count} entries");
         assert!(idle.payload_bytes() <= 128, "{count} entries: {} bytes", idle.payload_bytes());
@@ -178,7 +178,7 @@ fn small_stores_converge_whatever_they_hold() {
                 let mut responder = store_with(2, &records[shift..shift + theirs]);
                 let expected = freshest([contents(&initiator), contents(&responder)]);
 
-                let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+                let outcome = exchange(&mut initiator, &mut responder, WALL);
 
                 assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
                 assert_eq!(contents(&initiator), expected, "{ours} and {theirs}, {shift} apart");
@@ -194,7 +194,7 @@ fn a_bucket_is_listed_up_to_the_threshold_and_split_above_it() {
         let mut initiator = store_with(1, &values("a", 3));
         let mut responder = store_with(2, &values("b", theirs));
 
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
         let answer = String::from_utf8_lossy(&outcome.turns[1]);
         assert!(answer.starts_with(word), "{theirs} entries: {answer}");
     }
@@ -209,10 +209,10 @@ fn a_recent_update_needs_no_walk_of_the_trie() {
             let mut responder = store_with(2, &records);
             let writer = if by_initiator { &mut initiator } else { &mut responder };
             for record in &records[..push] {
-                let _ = writer.put(record.key(), [1].into(), None, WALL_MS);
+                let _ = writer.put(record.key(), [1].into(), None, WALL);
             }
 
-            let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+            let outcome = exchange(&mut initiator, &mut responder, WALL);
 
             let walks = outcome.transcript().lines().filter(|line| line.contains("  row ")).count();
             assert_eq!(walks, 0, "{}", outcome.transcript());
@@ -229,16 +229,16 @@ fn an_old_key_in_the_bucket_of_a_recent_one_is_sent_too() {
     for recent in &near {
         let mut initiator = store(1);
         for key in &near {
-            let learned_ms = if key == recent { WALL_MS } else { WALL_MS - 3_600_000 };
-            let _ = initiator.merge(written(key, 1, 9), learned_ms);
+            let learned_at = if key == recent { WALL } else { WALL - 3_600_000 };
+            let _ = initiator.merge(written(key, 1, 9), learned_at);
         }
         let mut responder = store(2);
         for key in keys_in(Bucket::of(0xa000 << 48, 1), "other", 20) {
-            let _ = responder.merge(written(&key, 1, 9), WALL_MS - 3_600_000);
+            let _ = responder.merge(written(&key, 1, 9), WALL - 3_600_000);
         }
 
         let expected = freshest([contents(&initiator), contents(&responder)]);
-        assert!(exchange(&mut initiator, &mut responder, WALL_MS).initiator.is_complete());
+        assert!(exchange(&mut initiator, &mut responder, WALL).initiator.is_complete());
         assert_eq!(contents(&responder), expected, "{recent} is recent");
         assert_eq!(contents(&initiator), expected, "{recent} is recent");
     }
@@ -250,29 +250,27 @@ fn wanting_an_absent_key_is_not_an_error() {
     let mut responder = Exchange::respond(member());
     let want = Message::Want(vec![1, key_hash("key-1"), u64::MAX]);
 
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
     // The roots differ, and the responder lists what it has.
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
 
-    assert_eq!(responder.receive(&mut ours, want, FRESH, WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, want, FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
     assert_eq!(responder.summary().counted.sent, 1);
 }
 
 #[test]
 fn an_absurd_wall_clock_does_not_stop_an_exchange() {
-    for wall_ms in [0, END_OF_TIME_MS - 1, END_OF_TIME_MS, 1 << 63, u64::MAX] {
+    let end_ms = Timestamp::END_OF_TIME.unix_ms();
+    for wall in [0, end_ms - 1, end_ms, 1 << 63, u64::MAX].map(WallTime::from_unix_ms) {
         let mut initiator = store_with(1, &values("a", 20));
         let mut responder = store_with(2, &values("b", 20));
-        assert!(matches!(initiator.put("k", [1].into(), None, wall_ms), Put::Created(_)));
+        assert!(matches!(initiator.put("k", [1].into(), None, wall), Put::Created(_)));
         let expected = freshest([contents(&initiator), contents(&responder)]);
 
-        assert!(
-            exchange(&mut initiator, &mut responder, wall_ms).initiator.is_complete(),
-            "{wall_ms}"
-        );
+        assert!(exchange(&mut initiator, &mut responder, wall).initiator.is_complete(), "{wall:?}");
         assert_eq!((contents(&initiator), contents(&responder)), (expected.clone(), expected));
     }
 }

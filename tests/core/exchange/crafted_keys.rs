@@ -3,10 +3,12 @@
 
 use super::turn;
 use crate::support::{
-    COLLIDING, WALL_MS, call, contents, exchange, freshest, keys_in, member, store_with, tombstone,
-    value, values,
+    COLLIDING, NOW, WALL, call, contents, exchange, freshest, keys_in, member, store_with,
+    tombstone, value, values,
 };
-use gossip_sidecar::internals::core::store::{Bucket, Entry, Item, Store, Version, key_hash};
+use gossip_sidecar::internals::core::store::{
+    Bucket, Entry, Item, Store, Version, WallTime, key_hash,
+};
 
 fn fingerprint(record: &Entry) -> u64 {
     Item { hash: key_hash(record.key()), version: record.version }.fingerprint()
@@ -47,7 +49,7 @@ fn keys(is_one_shard: bool) -> Vec<String> {
 /// Two stores with the same roots of which only the first has the crafted keys.
 fn stores_that_differ_in_count(is_one_shard: bool) -> (Store, Store) {
     let in_common = values("common", 1_000);
-    let version = Version::new(WALL_MS - 7_200_000, 0, 9);
+    let version = Version::new(NOW - 7_200_000, 0, 9);
     let crafted: Vec<Entry> =
         keys(is_one_shard).iter().map(|key| value(key, version, b"v")).collect();
     let fingerprints: Vec<u64> = crafted.iter().map(fingerprint).collect();
@@ -65,7 +67,7 @@ fn stores_that_differ_in_count(is_one_shard: bool) -> (Store, Store) {
 /// Two stores with the same roots, counts and keys, which differ in the versions of crafted keys.
 fn stores_that_differ_in_versions(is_one_shard: bool) -> (Store, Store) {
     let in_common = values("common", 1_000);
-    let written = |key: &String, ms| value(key, Version::new(WALL_MS - ms, 0, 9), b"v");
+    let written = |key: &String, ms| value(key, Version::new(NOW - ms, 0, 9), b"v");
     let pairs: Vec<[Entry; 2]> = keys(is_one_shard)
         .iter()
         .map(|key| [written(key, 7_200_000), written(key, 7_100_000)])
@@ -89,12 +91,12 @@ fn stores_that_differ_in_versions(is_one_shard: bool) -> (Store, Store) {
 }
 
 /// The next time at which an exchange checks a shard whose hexadecimal name begins with `shard`.
-fn next_check_ms(store: &mut Store, from_ms: u64, shard: &str) -> u64 {
-    let is_checked = |&wall_ms: &u64| {
-        let said = turn(&mut call(member(), store, wall_ms), store);
+fn next_check(store: &mut Store, from: WallTime, shard: &str) -> WallTime {
+    let is_checked = |&wall: &WallTime| {
+        let said = turn(&mut call(member(), store, wall), store);
         String::from_utf8(said).unwrap().contains(&format!("\ncheck {shard}"))
     };
-    (from_ms..from_ms + 400_000).find(is_checked).expect("each shard has its turn")
+    (0..400_000).map(|ms| from + ms).find(is_checked).expect("each shard has its turn")
 }
 
 #[test]
@@ -103,9 +105,9 @@ fn keys_that_one_side_alone_has_are_found_at_once() {
         for initiator_has_them in [true, false] {
             let (mut ours, mut theirs) = stores_that_differ_in_count(is_one_shard);
             if initiator_has_them {
-                exchange(&mut ours, &mut theirs, WALL_MS);
+                exchange(&mut ours, &mut theirs, WALL);
             } else {
-                exchange(&mut theirs, &mut ours, WALL_MS);
+                exchange(&mut theirs, &mut ours, WALL);
             }
             assert!(contents(&ours) == contents(&theirs), "in one shard: {is_one_shard}");
         }
@@ -121,14 +123,14 @@ fn versions_that_differ_are_found_by_a_check_of_their_shard() {
         }
 
         // Another shard is checked: the difference stays hidden.
-        let wall_ms = next_check_ms(&mut ours, WALL_MS, "0");
-        let outcome = exchange(&mut ours, &mut theirs, wall_ms);
+        let wall = next_check(&mut ours, WALL, "0");
+        let outcome = exchange(&mut ours, &mut theirs, wall);
         assert_eq!(outcome.round_trips(), 1, "{}", outcome.transcript());
         assert!(outcome.payload_bytes() <= 128, "{}", outcome.transcript());
         assert!(contents(&ours) != contents(&theirs));
 
-        let wall_ms = next_check_ms(&mut ours, WALL_MS, "5a");
-        exchange(&mut ours, &mut theirs, wall_ms);
+        let wall = next_check(&mut ours, WALL, "5a");
+        exchange(&mut ours, &mut theirs, wall);
         assert!(contents(&ours) == contents(&theirs));
     }
 }
@@ -140,7 +142,7 @@ fn keys_that_share_a_hash_are_settled_like_others() {
         let [mut ours, mut theirs] = [1, 2].map(|node| store_with(node, &values("common", 20)));
         for (place, key) in [0, 1, 0, 1].into_iter().enumerate() {
             // No two writes have the same version.
-            let version = |ms| Version::new(WALL_MS + ms, key as u16, 9);
+            let version = |ms| Version::new(NOW + ms, key as u16, 9);
             let entry = match case / 4_usize.pow(place as u32) % 4 {
                 0 => continue,
                 1 => value(COLLIDING[key], version(1), b"v"),
@@ -148,11 +150,11 @@ fn keys_that_share_a_hash_are_settled_like_others() {
                 _ => value(COLLIDING[key], version(3), b"v"),
             };
             let side = if place < 2 { &mut ours } else { &mut theirs };
-            let _ = side.merge(entry, WALL_MS);
+            let _ = side.merge(entry, WALL);
         }
 
         let best = freshest([contents(&ours), contents(&theirs)]);
-        let outcome = exchange(&mut ours, &mut theirs, WALL_MS + 4);
+        let outcome = exchange(&mut ours, &mut theirs, WALL + 4);
         assert!(outcome.initiator.is_complete(), "{case}");
         assert_eq!((contents(&ours), contents(&theirs)), (best.clone(), best), "{case}");
     }
@@ -164,8 +166,8 @@ fn one_exchange_in_64_checks_a_shard() {
     let mut checks = 0;
     let mut shards = std::collections::BTreeSet::new();
 
-    for wall_ms in WALL_MS..WALL_MS + 64_000 {
-        let said = turn(&mut call(member(), &mut store, wall_ms), &mut store);
+    for wall in (0..64_000).map(|ms| WALL + ms) {
+        let said = turn(&mut call(member(), &mut store, wall), &mut store);
         if let Some((_, check)) = String::from_utf8(said).unwrap().split_once("check ") {
             checks += 1;
             shards.insert(check[..2].to_owned());
@@ -180,7 +182,7 @@ fn one_exchange_in_64_checks_a_shard() {
 fn versions_that_differ_anywhere_are_found_before_long() {
     let (mut ours, mut theirs) = stores_that_differ_in_versions(false);
     let rounds = (1..10_000).find(|round| {
-        exchange(&mut ours, &mut theirs, WALL_MS + round * 1_000);
+        exchange(&mut ours, &mut theirs, WALL + round * 1_000);
         contents(&ours) == contents(&theirs)
     });
     println!("{rounds:?} exchanges");

@@ -1,13 +1,13 @@
 //! Peers that send anything at all: the store changes only by records with greater versions.
 
-use super::{FIRST_WRITE_MS, any_learned, hello, keys, store_that_learned, turn};
+use super::{FIRST_WRITE, any_learned, hello, keys, store_that_learned, turn};
 use crate::support::{
-    FRESH, WALL_MS, assert_consistent, call, contents, exchange, fixed_seed, freshest, member,
+    FRESH, WALL, assert_consistent, call, contents, exchange, fixed_seed, freshest, member,
     tombstone, value,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, FULL_TURN_BYTES, Next};
 use gossip_sidecar::internals::core::store::{
-    Bucket, END_OF_TIME_MS, Item, NodeRevision, SHARD_DEPTH, Store, Version, key_hash,
+    Bucket, Item, NodeRevision, SHARD_DEPTH, Store, Timestamp, Version, key_hash,
 };
 use gossip_sidecar::internals::core::wire::{MAX_LINE_ITEMS, Message, Refusal, Subtree};
 use proptest::collection::{btree_set, vec};
@@ -30,9 +30,9 @@ fn any_hashes() -> impl Strategy<Value = Vec<u64>> {
 /// A version like those in the store, or an arbitrary one.
 fn any_version() -> impl Strategy<Value = Version> {
     let familiar =
-        (0..12u64, 7..10u32).prop_map(|(ms, node)| Version::new(FIRST_WRITE_MS + ms, 0, node));
-    let arbitrary = (0..END_OF_TIME_MS, any::<u16>(), any::<u32>())
-        .prop_map(|(ms, counter, node)| Version::new(ms, counter, node));
+        (0..12u64, 7..10u32).prop_map(|(ms, node)| Version::new(FIRST_WRITE + ms, 0, node));
+    let arbitrary = (0..Timestamp::END_OF_TIME.unix_ms(), any::<u16>(), any::<u32>())
+        .prop_map(|(ms, counter, node)| Version::new(Timestamp::from_unix_ms(ms), counter, node));
     prop_oneof![familiar, arbitrary]
 }
 
@@ -103,7 +103,7 @@ fn receive_and_check(side: &mut Exchange, ours: &mut Store, message: Message) ->
         _ => before.clone(),
     };
 
-    let next = side.receive(ours, message, FRESH, WALL_MS);
+    let next = side.receive(ours, message, FRESH, WALL);
     if next.is_ok() {
         assert_eq!(contents(ours), expected);
     } else {
@@ -136,7 +136,7 @@ proptest! {
         }
 
         let mut ours = store_that_learned(1, &learned);
-        let mut initiator = call(member(), &mut ours, WALL_MS);
+        let mut initiator = call(member(), &mut ours, WALL);
         turn(&mut initiator, &mut ours);
         for message in messages {
             if !receive_and_check(&mut initiator, &mut ours, message) {
@@ -154,7 +154,7 @@ proptest! {
         let honest = exchange(
             &mut store_that_learned(1, &ours),
             &mut store_that_learned(2, &theirs),
-            WALL_MS,
+            WALL,
         );
 
         let garble = |turns: Vec<&Vec<u8>>| {
@@ -182,7 +182,7 @@ proptest! {
         assert_consistent(&store);
 
         let mut store = store_that_learned(1, &ours);
-        let mut initiator = call(member(), &mut store, WALL_MS);
+        let mut initiator = call(member(), &mut store, WALL);
         turn(&mut initiator, &mut store);
         let mut input = &said_by_responder[..];
         while let Ok(message) = Message::read(&mut input) {

@@ -5,13 +5,14 @@
 
 use super::{Learned, any_learned, any_step, hello, store_that_learned, turn};
 use crate::support::{
-    Contents, FRESH, WALL_MS, assert_consistent, call, contents, exchange_as, exchange_with,
+    Contents, FRESH, NOW, WALL, assert_consistent, call, contents, exchange_as, exchange_with,
     fixed_seed, freshest, isolated_member, keys_in, member, seen, store, store_with, tombstone,
     value, values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, FULL_TURN_BYTES, Next};
 use gossip_sidecar::internals::core::store::{
-    Bucket, Entry, Item, Limits, MAX_CLOCK_LEAD_MS, Merged, NodeRevision, Store, Version, key_hash,
+    Bucket, Entry, Item, Limits, MAX_CLOCK_LEAD_MS, Merged, NodeRevision, Store, Timestamp,
+    Version, WallTime, key_hash,
 };
 use gossip_sidecar::internals::core::wire::Message;
 use proptest::collection::vec;
@@ -19,19 +20,19 @@ use proptest::prelude::*;
 use std::ops::ControlFlow;
 
 /// The time at which the nodes of these tests became isolated.
-const ISOLATED_MS: u64 = WALL_MS - 7_200_000;
+const ISOLATED_AT: Timestamp = Timestamp::from_unix_ms(NOW.unix_ms() - 7_200_000);
 
 fn before(key: &str) -> Entry {
-    value(key, Version::new(ISOLATED_MS - 1, u16::MAX, 9), b"before the isolation")
+    value(key, Version::new(ISOLATED_AT - 1, u16::MAX, 9), b"before the isolation")
 }
 
 fn since(key: &str) -> Entry {
-    value(key, Version::new(ISOLATED_MS, 0, 9), b"since the isolation")
+    value(key, Version::new(ISOLATED_AT, 0, 9), b"since the isolation")
 }
 
 /// A record as old as [`before`], which reached the node only during its isolation.
 fn late(key: &str) -> Entry {
-    value(key, Version::new(ISOLATED_MS - 9, 0, 8), b"it came late")
+    value(key, Version::new(ISOLATED_AT - 9, 0, 8), b"it came late")
 }
 
 /// The node that is isolated in these tests, and the peer that it meets.
@@ -48,12 +49,12 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    fn stores(&self, common: &[Entry], learned_ms: u64) -> (Store, Store) {
+    fn stores(&self, common: &[Entry], learned_at: WallTime) -> (Store, Store) {
         let mut we = store_with(1, common);
         let mut they = store_with(2, common);
         let learn = |store: &mut Store, records: &[Entry]| {
             for record in records {
-                let _ = store.merge(record.clone(), learned_ms);
+                let _ = store.merge(record.clone(), learned_at);
             }
         };
 
@@ -74,14 +75,14 @@ impl Scene<'_> {
     fn check(&self, check: impl Fn(&Contents)) {
         let common = values("common", 2_000);
         for count in [0, 1, 20, 300, 2_000] {
-            for learned_ms in [WALL_MS, WALL_MS - 3_600_000] {
+            for learned_at in [WALL, WALL - 3_600_000] {
                 for they_open in [false, true] {
-                    let (mut we, mut they) = self.stores(&common[..count], learned_ms);
+                    let (mut we, mut they) = self.stores(&common[..count], learned_at);
                     let context = format!("{count} in common, they open: {they_open}");
                     if they_open {
                         let had = contents(&we);
                         let us = (&mut we, self.we.clone());
-                        let outcome = exchange_as((&mut they, self.they.clone()), us, WALL_MS);
+                        let outcome = exchange_as((&mut they, self.they.clone()), us, WALL);
                         assert_eq!(outcome.responder.counted.purged, 0, "{context}");
                         for (key, entry) in had {
                             assert!(we.entry(&key).unwrap().version >= entry.version, "{context}");
@@ -90,7 +91,7 @@ impl Scene<'_> {
                     }
 
                     let them = (&mut they, self.they.clone());
-                    let outcome = exchange_as((&mut we, self.we.clone()), them, WALL_MS);
+                    let outcome = exchange_as((&mut we, self.we.clone()), them, WALL);
 
                     assert!(outcome.initiator.is_complete() && outcome.responder.is_complete());
                     assert_consistent(&we);
@@ -111,10 +112,10 @@ fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
     let mut they = store_with(2, &[]);
     for exchange in 0..1_000 {
         let entry =
-            value(&format!("key {exchange}"), Version::new(ISOLATED_MS + exchange, 0, 9), b"");
-        let _ = we.merge(entry.clone(), WALL_MS);
+            value(&format!("key {exchange}"), Version::new(ISOLATED_AT + exchange, 0, 9), b"");
+        let _ = we.merge(entry.clone(), WALL);
         if exchange != 100 {
-            let _ = they.merge(entry, WALL_MS);
+            let _ = they.merge(entry, WALL);
         }
         let revision = we.set_checkpoint();
         if exchange == 500 {
@@ -122,7 +123,7 @@ fn an_isolated_node_knows_what_it_had_hundreds_of_exchanges_ago() {
         }
     }
 
-    let outcome = exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL_MS);
+    let outcome = exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL);
 
     assert_eq!(outcome.initiator.counted.purged, 1);
     assert!(!contents(&they).contains_key("key 100"));
@@ -241,9 +242,9 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
         Message::Seen(vec![NodeRevision { node: 1, revision }]),
         Message::List(Bucket::ROOT, vec![]),
     ] {
-        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL_MS), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL), Ok(Next::Listen));
     }
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
 
     let records =
         said(&mut responder, &mut ours).iter().filter(|m| matches!(m, Message::Record(_))).count();
@@ -258,28 +259,28 @@ fn a_newcomer_inherits_what_its_peer_has_seen() {
     let seen = |store: &Store| [1, 2, 3].map(|node| store.proof.version_vector.revision_of(node));
 
     let mut newcomer = store(3);
-    exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
+    exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL);
     assert_eq!(seen(&newcomer), [Some(77), Some(100), None]);
     assert_eq!(seen(&peer), [Some(77), None, None], "a caller's claims are not trusted");
 
     let mut newcomer = store(3);
-    exchange_as((&mut peer, member()), (&mut newcomer, isolated_member()), WALL_MS);
+    exchange_as((&mut peer, member()), (&mut newcomer, isolated_member()), WALL);
     assert_eq!(seen(&newcomer), [None; 3], "a caller's claims are not trusted");
 
     let mut old = store(3);
-    exchange_as((&mut old, member()), (&mut peer, member()), WALL_MS);
+    exchange_as((&mut old, member()), (&mut peer, member()), WALL);
     assert_eq!(seen(&old), [None, Some(100), None], "only an isolated node inherits");
 }
 
 #[test]
 fn nothing_counts_as_seen_after_an_exchange_that_left_something_out() {
     let half = vec![7; FULL_TURN_BYTES / 2];
-    let record = |index| value(&format!("{index}"), Version::new(ISOLATED_MS, 0, 9), &half);
+    let record = |index| value(&format!("{index}"), Version::new(ISOLATED_AT, 0, 9), &half);
     let mut peer = store_with(2, &[1, 2, 3, 4].map(record));
     peer.proof.version_vector.record(seen(1, 77));
     let mut newcomer = store(3);
 
-    let outcome = exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL_MS);
+    let outcome = exchange_as((&mut newcomer, isolated_member()), (&mut peer, member()), WALL);
 
     assert!(!outcome.initiator.is_complete());
     assert!(newcomer.proof.version_vector.is_empty());
@@ -289,13 +290,13 @@ fn nothing_counts_as_seen_after_an_exchange_that_left_something_out() {
 fn an_isolated_node_drops_what_a_newcomer_lacks_only_if_its_predecessor_had_it() {
     let mut we = store_with(1, &[before("deleted")]);
     let revision = we.set_checkpoint();
-    let _ = we.merge(since("kept"), WALL_MS);
+    let _ = we.merge(since("kept"), WALL);
     let mut gone = store(2);
     let mut newcomer = store(3);
     gone.proof.version_vector.record(seen(1, revision));
 
-    exchange_as((&mut newcomer, isolated_member()), (&mut gone, member()), WALL_MS);
-    let outcome = exchange_as((&mut we, isolated_member()), (&mut newcomer, member()), WALL_MS);
+    exchange_as((&mut newcomer, isolated_member()), (&mut gone, member()), WALL);
+    let outcome = exchange_as((&mut we, isolated_member()), (&mut newcomer, member()), WALL);
 
     assert_eq!(outcome.initiator.counted.purged, 1);
     assert!(contents(&we).keys().map(|key| &**key).eq(["kept"]));
@@ -310,9 +311,9 @@ fn a_peer_asks_for_what_an_isolated_node_may_have_to_drop() {
     let item = Item { hash, version: before("lone").version };
 
     for message in [hello(1), Message::Isolated(1), Message::List(Bucket::ROOT, vec![item])] {
-        assert_eq!(responder.receive(&mut peer, message, FRESH, WALL_MS), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut peer, message, FRESH, WALL), Ok(Next::Listen));
     }
-    assert_eq!(responder.receive(&mut peer, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut peer, Message::End, FRESH, WALL), Ok(Next::Speak));
 
     let said = said(&mut responder, &mut peer);
     assert!(said.contains(&Message::Lack(vec![hash])), "{said:?}");
@@ -324,18 +325,18 @@ fn what_is_written_after_an_exchange_began_is_never_older_than_it() {
     let mut initiator = store_with(1, &records);
     let mut responder = store_with(2, &records);
     let mut has_written = false;
-    let set_back_ms = WALL_MS - 5_000;
+    let set_back = WALL - 5_000;
 
     exchange_with(
         (&mut initiator, member()),
         (&mut responder, member()),
-        WALL_MS,
+        WALL,
         &mut |initiator, responder, messages| {
             // Once the responder has taken the hello, both sides have begun.
             if messages > 0 && !has_written {
                 has_written = true;
                 for store in [initiator, responder] {
-                    let _ = store.put("during", [1].into(), None, set_back_ms);
+                    let _ = store.put("during", [1].into(), None, set_back);
                 }
             }
             ControlFlow::Continue(())
@@ -343,9 +344,9 @@ fn what_is_written_after_an_exchange_began_is_never_older_than_it() {
     );
 
     for store in [&mut initiator, &mut responder] {
-        let _ = store.put("after", [1].into(), None, set_back_ms);
+        let _ = store.put("after", [1].into(), None, set_back);
         for key in ["during", "after"] {
-            assert!(store.entry(key).unwrap().version.ms() >= WALL_MS, "{key}");
+            assert!(store.entry(key).unwrap().version.timestamp() >= NOW, "{key}");
         }
     }
 }
@@ -353,20 +354,20 @@ fn what_is_written_after_an_exchange_began_is_never_older_than_it() {
 #[test]
 fn what_a_node_with_a_slow_clock_deletes_stays_deleted() {
     let ten_years_ms = 10 * 365 * 86_400_000;
-    let slow_ms = WALL_MS - ten_years_ms;
+    let slow_clock = WALL - ten_years_ms;
     // The value is older than the TTL of tombstones.
-    let old = value("key", Version::new(WALL_MS - ten_years_ms / 2, 0, 2), b"old");
+    let old = value("key", Version::new(NOW - ten_years_ms / 2, 0, 2), b"old");
     let limits = Limits { max_store_bytes: 1_000_000, tombstone_ttl_ms: 86_400_000 };
     let mut ours = Store::new(1, 1, limits);
-    assert_eq!(ours.merge(old, slow_ms), Merged::Taken);
+    assert_eq!(ours.merge(old, slow_clock), Merged::Taken);
 
     for node in [2, 3] {
         ours.peer_clocks.record(node.into(), node, ten_years_ms as i64, 2);
     }
 
-    ours.advance_clock_for_exchange(slow_ms);
-    assert!(ours.delete("key", slow_ms).is_some());
-    assert_eq!(ours.purge_expired(slow_ms), 0);
+    ours.advance_clock_for_exchange(slow_clock);
+    assert!(ours.delete("key", slow_clock).is_some());
+    assert_eq!(ours.purge_expired(slow_clock), 0);
     assert!(ours.entry("key").is_some_and(Entry::is_tombstone));
 }
 
@@ -375,21 +376,21 @@ fn an_exchange_during_which_the_clock_is_mad_does_not_take_later_writes_along() 
     let mut ours = store(1);
     let mut theirs = store(2);
     let ten_years_ms = 10 * 365 * 86_400_000;
-    let mad_ms = WALL_MS + ten_years_ms;
+    let mad_clock = WALL + ten_years_ms;
     for node in [2, 3] {
         ours.peer_clocks.record(node.into(), node, -(ten_years_ms as i64), 2);
     }
 
-    let mut initiator = call(member(), &mut ours, mad_ms);
+    let mut initiator = call(member(), &mut ours, mad_clock);
     let mut responder = Exchange::respond(member());
     let said = turn(&mut initiator, &mut ours);
     let mut input = &said[..];
     while let Ok(message) = Message::read(&mut input) {
-        let _ = responder.receive(&mut theirs, message, FRESH, WALL_MS);
+        let _ = responder.receive(&mut theirs, message, FRESH, WALL);
     }
 
-    let _ = ours.put("key", [1].into(), None, WALL_MS);
-    assert_eq!(ours.entry("key").unwrap().version.ms(), WALL_MS + MAX_CLOCK_LEAD_MS);
+    let _ = ours.put("key", [1].into(), None, WALL);
+    assert_eq!(ours.entry("key").unwrap().version.timestamp(), NOW + MAX_CLOCK_LEAD_MS);
 }
 
 proptest! {
@@ -405,15 +406,15 @@ proptest! {
         they.proof.version_vector.record(seen(1, we.set_checkpoint()));
         let seen = contents(&we);
         for Learned { record, .. } in ours_since {
-            let _ = we.merge(record, WALL_MS - 3_600_000);
+            let _ = we.merge(record, WALL - 3_600_000);
         }
         let we_had = contents(&we);
         let they_had = contents(&they);
 
         if they_open {
-            exchange_as((&mut they, member()), (&mut we, isolated_member()), WALL_MS);
+            exchange_as((&mut they, member()), (&mut we, isolated_member()), WALL);
         }
-        exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL_MS);
+        exchange_as((&mut we, isolated_member()), (&mut they, member()), WALL);
 
         prop_assert_eq!(contents(&we), contents(&they));
         for (key, entry) in freshest([we_had, they_had.clone()]) {
@@ -452,10 +453,10 @@ proptest! {
         exchange_with(
             (&mut initiator, initiator_is),
             (&mut responder, responder_is),
-            WALL_MS,
+            WALL,
             &mut |initiator, responder, _| {
                 if let Some(step) = steps.next() {
-                    step.apply(initiator, responder, WALL_MS);
+                    step.apply(initiator, responder, WALL);
                     seen.extend([contents(initiator), contents(responder)]);
                 }
                 ControlFlow::Continue(())

@@ -3,9 +3,7 @@
 //! Push sends fresh writes between exchanges. A link is a connection whose two sides have
 //! agreed on it.
 
-use crate::support::{
-    FRESH, Outcome, WALL_MS, contents, finish_exchange, member, store_with, values,
-};
+use crate::support::{FRESH, Outcome, WALL, contents, finish_exchange, member, store_with, values};
 use gossip_sidecar::internals::core::exchange::{
     Exchange, ExchangeKind, ExchangeParams, Next, PushAgreement,
     PushSupport::{self, Agreed, Offered},
@@ -27,10 +25,9 @@ fn run(
     [initiator, responder]: [ExchangeParams; 2],
     stores: &mut [Store; 2],
 ) -> Outcome {
-    let asking =
-        Exchange::initiate(initiator, &mut stores[0], WALL_MS, kind, KnownToHave::default());
+    let asking = Exchange::initiate(initiator, &mut stores[0], WALL, kind, KnownToHave::default());
     let sides = [asking, Exchange::respond(responder)];
-    finish_exchange(sides, stores.each_mut(), WALL_MS, &mut |_, _, _| Continue(()))
+    finish_exchange(sides, stores.each_mut(), WALL, &mut |_, _, _| Continue(()))
 }
 
 #[test]
@@ -74,11 +71,11 @@ fn late_answers_to_pushes_are_skipped_only_on_a_link() {
         let mut asking = Exchange::initiate(
             params,
             &mut store,
-            WALL_MS,
+            WALL,
             ExchangeKind::AntiEntropy,
             KnownToHave::default(),
         );
-        assert_eq!(asking.receive(&mut store, Message::Ack(3), FRESH, WALL_MS), expected);
+        assert_eq!(asking.receive(&mut store, Message::Ack(3), FRESH, WALL), expected);
     }
 }
 
@@ -87,9 +84,9 @@ fn a_round_repeats_only_the_updates_that_may_still_be_on_their_way() {
     for (kind, sent) in [(ExchangeKind::AntiEntropy, 1), (ExchangeKind::default(), 2)] {
         let mut stores = equal_stores();
         for (key, ms_ago) in [("arrived", 51), ("on their way", 50)] {
-            let _ = stores[0].put(key, Vec::new(), None, WALL_MS - ms_ago);
+            let _ = stores[0].put(key, Vec::new(), None, WALL - ms_ago);
             let record = stores[0].entry(key).expect("it was just written").clone();
-            let _ = stores[1].merge(record, WALL_MS);
+            let _ = stores[1].merge(record, WALL);
         }
 
         assert_eq!(run(kind, [member(), member()], &mut stores).initiator.counted.sent, sent);
@@ -102,7 +99,7 @@ fn a_node_that_lags_by_a_burst_catches_up_in_one_round_trip_without_a_comparison
         let mut stores = equal_stores();
         for index in 0..writes {
             let key = format!("key-{}", 4_950 + index % keys);
-            let _ = stores[1].put(&key, vec![b'x'; 100], None, WALL_MS);
+            let _ = stores[1].put(&key, vec![b'x'; 100], None, WALL);
         }
 
         let outcome = run(ExchangeKind::AntiEntropy, [member(), member()], &mut stores);

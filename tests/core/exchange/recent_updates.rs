@@ -5,12 +5,12 @@
 
 use super::{hello, turn};
 use crate::support::{
-    FRESH, Outcome, WALL_MS, call, contents, exchange, exchange_as, exchange_knowing,
+    FRESH, NOW, Outcome, WALL, call, contents, exchange, exchange_as, exchange_knowing,
     isolated_member, member, store_with, tombstone, value, values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, Next, ONE_PACKET_BYTES};
 use gossip_sidecar::internals::core::store::{
-    KnownToHave, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, RECENT_FOR_MS, Store, Version,
+    KnownToHave, MAX_RECENT_KEY_BYTES, MAX_RECENT_UPDATES, RECENT_FOR_MS, Store, Timestamp, Version,
 };
 use gossip_sidecar::internals::core::wire::{Message, Refusal};
 
@@ -21,7 +21,7 @@ fn pair() -> (Store, Store) {
 }
 
 fn put(store: &mut Store, key: &str, value_bytes: usize) {
-    let _ = store.put(key, vec![b'x'; value_bytes], None, WALL_MS);
+    let _ = store.put(key, vec![b'x'; value_bytes], None, WALL);
 }
 
 /// The first words of the lines of a turn whose records have no line feeds.
@@ -51,13 +51,13 @@ fn a_small_update_of_either_side_takes_one_round_trip() {
                     0 => put(store, &format!("{name}-{index}"), 8),
                     1 => put(store, &format!("key-{name}{index}"), 8),
                     _ => assert!(
-                        store.delete(&format!("key-{}", index + 40 * count), WALL_MS).is_some()
+                        store.delete(&format!("key-{}", index + 40 * count), WALL).is_some()
                     ),
                 }
             }
         }
 
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
 
         assert_agree(&outcome, &initiator, &responder);
         let said = outcome.transcript();
@@ -77,12 +77,12 @@ fn the_responder_finds_which_of_its_updates_the_initiator_lacks() {
             put(&mut responder, &key, 4);
             if lacking >> index & 1 == 0 {
                 let entry = responder.entry(&key).unwrap().clone();
-                let _ = initiator.merge(entry, WALL_MS);
+                let _ = initiator.merge(entry, WALL);
             }
         }
 
-        let later_ms = WALL_MS + RECENT_FOR_MS + 1;
-        let outcome = exchange(&mut initiator, &mut responder, later_ms);
+        let later = WALL + RECENT_FOR_MS + 1;
+        let outcome = exchange(&mut initiator, &mut responder, later);
 
         assert_agree(&outcome, &initiator, &responder);
         assert_eq!(outcome.round_trips(), 1, "{lacking:b}");
@@ -96,22 +96,22 @@ fn an_update_explains_only_what_it_says() {
     // Besides the recent updates, each side has something old that the other lacks.
     for (ours_old, theirs_old) in [(true, false), (false, true), (true, true)] {
         let (mut initiator, mut responder) = pair();
-        let old = |key| value(key, Version::new(WALL_MS - 7_000_000, 0, 9), b"old");
+        let old = |key| value(key, Version::new(NOW - 7_000_000, 0, 9), b"old");
         if ours_old {
-            let _ = initiator.merge(old("ours, old"), WALL_MS - 3_600_000);
+            let _ = initiator.merge(old("ours, old"), WALL - 3_600_000);
         }
         if theirs_old {
-            let _ = responder.merge(old("theirs, old"), WALL_MS - 3_600_000);
+            let _ = responder.merge(old("theirs, old"), WALL - 3_600_000);
             // Later records push the old one out of the recent updates.
             for record in values("later", MAX_RECENT_UPDATES) {
-                let _ = initiator.merge(record.clone(), WALL_MS);
-                let _ = responder.merge(record, WALL_MS);
+                let _ = initiator.merge(record.clone(), WALL);
+                let _ = responder.merge(record, WALL);
             }
         }
         put(&mut initiator, "ours", 3);
         put(&mut responder, "theirs", 3);
 
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
 
         assert_agree(&outcome, &initiator, &responder);
         assert!(outcome.round_trips() > 1, "{}", outcome.transcript());
@@ -123,12 +123,12 @@ fn a_fresher_record_of_the_responder_comes_back_in_the_same_round_trip() {
     for value_bytes in [3, 100_000] {
         let (mut initiator, mut responder) = pair();
         put(&mut initiator, "key-7", value_bytes);
-        let _ = responder.put("key-7", b"fresher"[..].into(), None, WALL_MS + 1);
+        let _ = responder.put("key-7", b"fresher"[..].into(), None, WALL + 1);
 
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
 
         assert_agree(&outcome, &initiator, &responder);
-        assert_eq!(initiator.get("key-7", WALL_MS), Some(&b"fresher"[..]));
+        assert_eq!(initiator.get("key-7", WALL), Some(&b"fresher"[..]));
         assert_eq!(outcome.round_trips(), 1, "{}", outcome.transcript());
         assert_eq!((outcome.initiator.counted.given, outcome.responder.counted.given), (0, 1));
     }
@@ -140,7 +140,7 @@ fn a_large_update_is_announced_and_asked_for() {
     put(&mut initiator, "large", 100_000);
     put(&mut initiator, "small", 3);
 
-    let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+    let outcome = exchange(&mut initiator, &mut responder, WALL);
 
     assert_agree(&outcome, &initiator, &responder);
     assert_eq!(verbs(&outcome.turns[0]), ["hello", "put", "recent", ""]);
@@ -149,7 +149,7 @@ fn a_large_update_is_announced_and_asked_for() {
     assert_eq!(outcome.round_trips(), 2);
 
     // A responder that has it does not ask.
-    let again = exchange(&mut initiator, &mut responder, WALL_MS);
+    let again = exchange(&mut initiator, &mut responder, WALL);
     assert_eq!(again.round_trips(), 1);
     assert_eq!(
         (again.initiator.counted.sent, again.initiator.counted.given),
@@ -171,7 +171,7 @@ fn the_first_turn_with_recent_updates_fits_into_one_packet() {
                     put(&mut initiator, &format!("{index:0>key_bytes$}"), value_bytes);
                 }
 
-                let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+                let outcome = exchange(&mut initiator, &mut responder, WALL);
                 assert_agree(&outcome, &initiator, &responder);
                 let first = &outcome.turns[0];
                 assert!(first.len() <= ONE_PACKET_BYTES, "{} bytes", first.len());
@@ -202,7 +202,7 @@ fn a_key_beyond_the_limit_is_no_recent_update() {
     for (key_bytes, lines) in [(MAX_RECENT_KEY_BYTES, 3), (MAX_RECENT_KEY_BYTES + 1, 2)] {
         let (mut initiator, mut responder) = pair();
         put(&mut initiator, &"k".repeat(key_bytes), 1);
-        let outcome = exchange(&mut initiator, &mut responder, WALL_MS);
+        let outcome = exchange(&mut initiator, &mut responder, WALL);
         assert_agree(&outcome, &initiator, &responder);
         assert_eq!(verbs(&outcome.turns[0]).len(), lines);
     }
@@ -214,14 +214,14 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
     for index in 0..MAX_RECENT_UPDATES {
         put(&mut initiator, &format!("news-{index}"), 8);
     }
-    let first = exchange(&mut initiator, &mut responder, WALL_MS);
+    let first = exchange(&mut initiator, &mut responder, WALL);
     let known = KnownToHave {
         node: first.initiator.claimed.node,
         revision: first.initiator.revision,
         pushed_revision: 0,
     };
 
-    let idle = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 1);
+    let idle = exchange_knowing(&mut initiator, &mut responder, known, WALL + 1);
     assert_eq!((idle.round_trips(), idle.initiator.counted.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
 
@@ -231,7 +231,7 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
         revision: first.responder.revision,
         pushed_revision: 0,
     };
-    let idle = exchange_knowing(&mut responder, &mut initiator, known, WALL_MS + 1);
+    let idle = exchange_knowing(&mut responder, &mut initiator, known, WALL + 1);
     assert_eq!((idle.round_trips(), idle.initiator.counted.sent), (1, 0));
     assert!(idle.payload_bytes() <= 128, "{}", idle.transcript());
 
@@ -242,7 +242,7 @@ fn a_peer_that_is_known_to_have_everything_is_told_nothing() {
         revision: first.initiator.revision,
         pushed_revision: 0,
     };
-    let next = exchange_knowing(&mut initiator, &mut responder, known, WALL_MS + 2);
+    let next = exchange_knowing(&mut initiator, &mut responder, known, WALL + 2);
     assert_agree(&next, &initiator, &responder);
     assert_eq!(
         (next.round_trips(), next.initiator.counted.sent, next.initiator.counted.given),
@@ -256,7 +256,7 @@ fn a_peer_that_is_wrongly_thought_to_know_an_update_still_gets_it() {
     put(&mut initiator, "news", 8);
     let wrong = KnownToHave { node: Some(2), revision: u64::MAX, pushed_revision: 0 };
 
-    let outcome = exchange_knowing(&mut initiator, &mut responder, wrong, WALL_MS);
+    let outcome = exchange_knowing(&mut initiator, &mut responder, wrong, WALL);
 
     assert_agree(&outcome, &initiator, &responder);
     assert!(outcome.round_trips() > 1);
@@ -269,7 +269,7 @@ fn an_isolated_node_only_announces_its_updates() {
     put(&mut responder, "theirs", 8);
 
     let isolated = (&mut initiator, isolated_member());
-    let outcome = exchange_as(isolated, (&mut responder, member()), WALL_MS);
+    let outcome = exchange_as(isolated, (&mut responder, member()), WALL);
 
     assert_agree(&outcome, &initiator, &responder);
     assert!(verbs(&outcome.turns[0]).contains(&"recent".to_owned()));
@@ -281,20 +281,20 @@ fn an_isolated_node_only_announces_its_updates() {
 /// Without a limit, an initiator could make the responder remember a key for each outdated record.
 #[test]
 fn the_first_turn_has_few_updates_whole_or_announced() {
-    let older = Version::new(1, 0, 1);
+    let older = Version::new(Timestamp::from_unix_ms(1), 0, 1);
     let announce = || Message::RecentUpdate { key: "key-1".into(), version: older };
     let whole = || Message::Record(tombstone("key-1", older));
     for announced in [0, 7, MAX_RECENT_UPDATES] {
         for one_more in [announce(), whole()] {
             let (mut ours, _) = pair();
             let mut responder = Exchange::respond(member());
-            assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
             for index in 0..MAX_RECENT_UPDATES {
                 let update = if index < announced { announce() } else { whole() };
-                assert_eq!(responder.receive(&mut ours, update, FRESH, WALL_MS), Ok(Next::Listen));
+                assert_eq!(responder.receive(&mut ours, update, FRESH, WALL), Ok(Next::Listen));
             }
 
-            let verdict = responder.receive(&mut ours, one_more.clone(), FRESH, WALL_MS);
+            let verdict = responder.receive(&mut ours, one_more.clone(), FRESH, WALL);
             assert_eq!(verdict, Err(Refusal::Grammar), "{announced} announced, then {one_more:?}");
         }
     }
@@ -302,16 +302,19 @@ fn the_first_turn_has_few_updates_whole_or_announced() {
 
 #[test]
 fn announcements_come_first() {
-    let announce = || Message::RecentUpdate { key: "k".into(), version: Version::new(1, 0, 1) };
+    let announce = || Message::RecentUpdate {
+        key: "k".into(),
+        version: Version::new(Timestamp::from_unix_ms(1), 0, 1),
+    };
     let (mut ours, _) = pair();
     // An announcement is accepted neither in a later turn nor from a responder.
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
-    assert_eq!(responder.receive(&mut ours, announce(), FRESH, WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(responder.receive(&mut ours, announce(), FRESH, WALL), Err(Refusal::Grammar));
 
-    let mut initiator = call(member(), &mut ours, WALL_MS);
+    let mut initiator = call(member(), &mut ours, WALL);
     turn(&mut initiator, &mut ours);
-    assert_eq!(initiator.receive(&mut ours, announce(), FRESH, WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, announce(), FRESH, WALL), Err(Refusal::Grammar));
 }

@@ -1,9 +1,9 @@
 //! What ends an exchange: other clusters, the node itself, and messages out of place.
 
 use super::{hello, turn};
-use crate::support::{FRESH, WALL_MS, call, contents, member, store, store_with, value, values};
+use crate::support::{FRESH, WALL, call, contents, member, store, store_with, value, values};
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next};
-use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Version};
+use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Timestamp, Version};
 use gossip_sidecar::internals::core::wire::{Message, Refusal, Subtree};
 
 #[test]
@@ -17,13 +17,16 @@ fn every_message_before_the_hello_is_refused() {
         Message::Seen(vec![]),
         Message::Peers(vec![]),
         Message::Relay(Subtree { tree: 0, size: 1 }),
-        Message::RecentUpdate { key: "k".into(), version: Version::new(1, 0, 1) },
+        Message::RecentUpdate {
+            key: "k".into(),
+            version: Version::new(Timestamp::from_unix_ms(1), 0, 1),
+        },
         Message::Check(Bucket::of(0, 2), None),
         Message::Row(Bucket::ROOT, [None; FAN_OUT]),
         Message::List(Bucket::ROOT, vec![]),
         Message::Want(vec![]),
         Message::Lack(vec![]),
-        Message::Record(value("k", Version::new(1, 0, 1), b"v")),
+        Message::Record(value("k", Version::new(Timestamp::from_unix_ms(1), 0, 1), b"v")),
         Message::Missing,
         Message::Withheld,
         Message::End,
@@ -31,7 +34,7 @@ fn every_message_before_the_hello_is_refused() {
     ] {
         let mut ours = store(1);
         let mut responder = Exchange::respond(member());
-        let answer = responder.receive(&mut ours, early.clone(), FRESH, WALL_MS);
+        let answer = responder.receive(&mut ours, early.clone(), FRESH, WALL);
         assert_eq!(answer, Err(Refusal::Grammar), "{early:?}");
         assert!(contents(&ours).is_empty());
     }
@@ -41,35 +44,30 @@ fn every_message_before_the_hello_is_refused() {
 fn another_cluster_and_our_own_node_id_are_refused_at_the_hello() {
     let mut ours = store(1);
     let mut responder = Exchange::respond(ExchangeParams { cluster: "another".into(), ..member() });
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Err(Refusal::Cluster));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Err(Refusal::Cluster));
 
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(1), FRESH, WALL_MS), Err(Refusal::OwnAddress));
+    assert_eq!(responder.receive(&mut ours, hello(1), FRESH, WALL), Err(Refusal::OwnAddress));
 }
 
 #[test]
 fn a_second_hello_and_messages_of_the_wrong_role_are_refused() {
     let mut ours = store(1);
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Err(Refusal::Grammar));
 
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
     assert_eq!(
-        responder.receive(
-            &mut ours,
-            Message::Done { node: 2, ahead_ms: 0, taken: 0 },
-            FRESH,
-            WALL_MS
-        ),
+        responder.receive(&mut ours, Message::Done { node: 2, ahead_ms: 0, taken: 0 }, FRESH, WALL),
         Err(Refusal::Grammar)
     );
 
-    let mut initiator = call(member(), &mut ours, WALL_MS);
-    assert_eq!(initiator.receive(&mut ours, hello(2), FRESH, WALL_MS), Err(Refusal::Grammar));
+    let mut initiator = call(member(), &mut ours, WALL);
+    assert_eq!(initiator.receive(&mut ours, hello(2), FRESH, WALL), Err(Refusal::Grammar));
     let check = Message::Check(Bucket::of(0, 2), None);
-    assert_eq!(initiator.receive(&mut ours, check, FRESH, WALL_MS), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, check, FRESH, WALL), Err(Refusal::Grammar));
 }
 
 #[test]
@@ -78,7 +76,7 @@ fn a_subtree_that_an_older_release_delegates_becomes_a_repair_of_all_levels() {
     let mut theirs = store(2);
     let mut responder = Exchange::respond(member());
     for message in [hello(1), Message::Relay(subtree)] {
-        assert!(responder.receive(&mut theirs, message, FRESH, WALL_MS).is_ok());
+        assert!(responder.receive(&mut theirs, message, FRESH, WALL).is_ok());
     }
 
     assert_eq!(responder.summary().claimed.height_to_repair, u8::MAX);
@@ -88,12 +86,12 @@ fn a_subtree_that_an_older_release_delegates_becomes_a_repair_of_all_levels() {
 fn a_refusal_ends_the_exchange_in_either_role() {
     for refusal in Refusal::ALL {
         let mut ours = store(1);
-        let mut initiator = call(member(), &mut ours, WALL_MS);
+        let mut initiator = call(member(), &mut ours, WALL);
         let refuse = Message::Refuse(refusal);
-        assert_eq!(initiator.receive(&mut ours, refuse.clone(), FRESH, WALL_MS), Err(refusal));
+        assert_eq!(initiator.receive(&mut ours, refuse.clone(), FRESH, WALL), Err(refusal));
 
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, refuse, FRESH, WALL_MS), Err(refusal));
+        assert_eq!(responder.receive(&mut ours, refuse, FRESH, WALL), Err(refusal));
 
         assert!(!initiator.summary().is_complete() && !responder.summary().is_complete());
     }
@@ -117,23 +115,20 @@ fn buckets_must_ascend_within_a_turn() {
 
     for (questions, verdict) in refused.into_iter().chain(accepted) {
         let mut ours = store_with(1, &values("key", 20));
-        let mut initiator = call(member(), &mut ours, WALL_MS);
+        let mut initiator = call(member(), &mut ours, WALL);
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
         for side in [&mut initiator, &mut responder] {
             let [first, second] = questions.clone();
-            assert_eq!(side.receive(&mut ours, first.clone(), FRESH, WALL_MS), Ok(Next::Listen));
-            assert_eq!(side.receive(&mut ours, second, FRESH, WALL_MS), verdict, "{questions:?}");
+            assert_eq!(side.receive(&mut ours, first.clone(), FRESH, WALL), Ok(Next::Listen));
+            assert_eq!(side.receive(&mut ours, second, FRESH, WALL), verdict, "{questions:?}");
         }
 
         // The order starts over with each turn.
-        let mut initiator = call(member(), &mut ours, WALL_MS);
+        let mut initiator = call(member(), &mut ours, WALL);
         for _ in 0..2 {
-            assert_eq!(
-                initiator.receive(&mut ours, row(0x20, 1), FRESH, WALL_MS),
-                Ok(Next::Listen)
-            );
-            assert_eq!(initiator.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+            assert_eq!(initiator.receive(&mut ours, row(0x20, 1), FRESH, WALL), Ok(Next::Listen));
+            assert_eq!(initiator.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
             turn(&mut initiator, &mut ours);
         }
     }

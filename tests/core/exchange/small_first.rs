@@ -1,6 +1,6 @@
 //! Large records never hold up small ones.
 
-use crate::support::{FRESH, WALL_MS, call, exchange, member, store, store_with, value, values};
+use crate::support::{FRESH, WALL, call, exchange, member, store, store_with, value, values};
 use gossip_sidecar::internals::core::exchange::{FULL_TURN_BYTES, Next};
 use gossip_sidecar::internals::core::store::{Bucket, Entry};
 use gossip_sidecar::internals::core::wire::Message;
@@ -14,10 +14,10 @@ fn mixed(large_bytes: usize) -> Vec<Entry> {
 #[test]
 fn small_records_leave_first_and_in_a_piece_of_their_own() {
     let mut ours = store_with(1, &mixed(3_000));
-    let mut initiator = call(member(), &mut ours, WALL_MS);
+    let mut initiator = call(member(), &mut ours, WALL);
     assert_eq!(initiator.reply(&mut ours).next, Next::Listen);
     for message in [Message::List(Bucket::ROOT, Vec::new()), Message::End] {
-        assert!(initiator.receive(&mut ours, message, FRESH, WALL_MS).is_ok());
+        assert!(initiator.receive(&mut ours, message, FRESH, WALL).is_ok());
     }
 
     let pieces = std::iter::repeat_with(|| initiator.reply(&mut ours).bytes);
@@ -32,6 +32,6 @@ fn records_that_overflow_a_turn_leave_room_for_all_small_ones() {
     let mut newcomer = store(1);
     let mut giver = store_with(2, &mixed(FULL_TURN_BYTES));
 
-    assert!(!exchange(&mut newcomer, &mut giver, WALL_MS).initiator.is_complete());
+    assert!(!exchange(&mut newcomer, &mut giver, WALL).initiator.is_complete());
     assert!(values("small", 20).iter().all(|record| newcomer.entry(record.key()) == Some(record)));
 }

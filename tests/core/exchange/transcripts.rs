@@ -1,7 +1,9 @@
 //! Golden transcripts: whole exchanges, byte for byte.
 
 use super::written;
-use crate::support::{Outcome, WALL_MS, exchange_as, member, store_with, tombstone, value, values};
+use crate::support::{
+    NOW, Outcome, WALL, exchange_as, member, store_with, tombstone, value, values,
+};
 use gossip_sidecar::internals::core::exchange::ExchangeParams;
 use gossip_sidecar::internals::core::store::{Entry, Store, Version};
 use gossip_sidecar::internals::core::wire::MapStatus;
@@ -47,20 +49,20 @@ fn an_idle_exchange_matches_its_transcript_on_a_new_and_on_a_pooled_connection()
     let fruit = [written("apple", 1, 0xa11c_e001), written("pear", 2, 0xb0b0_0002)];
     for (name, initiator) in [("idle", caller()), ("idle-kept", member())] {
         let (mut alice, mut bob) = alice_and_bob(&fruit, &fruit);
-        let outcome = exchange_as((&mut alice, initiator), (&mut bob, member()), WALL_MS);
+        let outcome = exchange_as((&mut alice, initiator), (&mut bob, member()), WALL);
         assert_golden(name, &outcome);
     }
 }
 
 #[test]
 fn one_key_each_way_matches_its_transcript() {
-    let version = |ms, node| Version::new(WALL_MS - 60_000 + ms, 0, node);
+    let version = |ms, node| Version::new(NOW - 60_000 + ms, 0, node);
     let in_common = values("key", 12);
     let (mut alice, mut bob) = alice_and_bob(&in_common, &in_common);
-    let _ = alice.merge(value("hello", version(1, 0xa11c_e001), b"world"), WALL_MS - 60_000);
-    let _ = bob.merge(tombstone("key-3", version(2, 0xb0b0_0002)), WALL_MS - 60_000);
+    let _ = alice.merge(value("hello", version(1, 0xa11c_e001), b"world"), WALL - 60_000);
+    let _ = bob.merge(tombstone("key-3", version(2, 0xb0b0_0002)), WALL - 60_000);
 
-    let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL_MS);
+    let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL);
     assert_golden("one-key-each-way", &outcome);
 }
 
@@ -69,7 +71,7 @@ fn the_exchange_of_a_newcomer_matches_its_transcript() {
     let (mut alice, mut bob) = alice_and_bob(&[], &values("key", 4));
     let newcomer =
         ExchangeParams { map_status: MapStatus::Starting, is_isolated: true, ..caller() };
-    let outcome = exchange_as((&mut alice, newcomer), (&mut bob, member()), WALL_MS);
+    let outcome = exchange_as((&mut alice, newcomer), (&mut bob, member()), WALL);
     assert_golden("newcomer", &outcome);
 }
 
@@ -77,9 +79,9 @@ fn the_exchange_of_a_newcomer_matches_its_transcript() {
 fn recent_updates_match_their_transcript() {
     let in_common = values("key", 100);
     let (mut alice, mut bob) = alice_and_bob(&in_common, &in_common);
-    let _ = alice.put("key-7", b"news"[..].into(), None, WALL_MS - 20);
-    let _ = alice.delete("key-8", WALL_MS - 10);
+    let _ = alice.put("key-7", b"news"[..].into(), None, WALL - 20);
+    let _ = alice.delete("key-8", WALL - 10);
 
-    let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL_MS);
+    let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL);
     assert_golden("recent-updates", &outcome);
 }

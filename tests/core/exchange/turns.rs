@@ -2,7 +2,7 @@
 
 use super::{hello, turn};
 use crate::support::{
-    Contents, FRESH, WALL_MS, assert_consistent, call, contents, exchange, freshest, has_all,
+    Contents, FRESH, NOW, WALL, assert_consistent, call, contents, exchange, freshest, has_all,
     keys_in, member, store, store_with, value, values,
 };
 use gossip_sidecar::internals::core::exchange::{
@@ -47,7 +47,7 @@ fn records_that_do_not_fit_a_turn_follow_in_the_next_exchange() {
             assert!(rounds < 10, "{case}: there is no end");
             let initiator_had = contents(&initiator);
             let responder_had = contents(&responder);
-            let outcome = exchange(&mut initiator, &mut responder, WALL_MS + rounds);
+            let outcome = exchange(&mut initiator, &mut responder, WALL + rounds);
 
             let longest = outcome.turns.iter().map(Vec::len).max().unwrap();
             let one_record =
@@ -95,7 +95,7 @@ fn a_newcomer_gets_whole_shards() {
     let mut giver = store_with(1, &bulk("key", 3, 1_000));
     let mut newcomer = store(2);
 
-    let outcome = exchange(&mut newcomer, &mut giver, WALL_MS);
+    let outcome = exchange(&mut newcomer, &mut giver, WALL);
     assert!(!outcome.initiator.is_complete(), "one turn was enough, so the test proves nothing");
 
     for shard in 0..SHARDS {
@@ -113,7 +113,7 @@ fn what_several_peers_give_a_newcomer_at_a_time_is_not_the_same() {
     for number in 0..4 {
         let mut newcomer = store(2);
 
-        let outcome = exchange(&mut newcomer, &mut giver, WALL_MS + number);
+        let outcome = exchange(&mut newcomer, &mut giver, WALL + number);
         assert!(
             !outcome.initiator.is_complete(),
             "one turn was enough, so the test proves nothing"
@@ -129,17 +129,17 @@ fn what_several_peers_give_a_newcomer_at_a_time_is_not_the_same() {
 fn the_number_of_turns_is_limited() {
     let mut ours = store_with(1, &values("key", 20));
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
-    let mut initiator = call(member(), &mut ours, WALL_MS);
+    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+    let mut initiator = call(member(), &mut ours, WALL);
     turn(&mut initiator, &mut ours);
 
     for side in [&mut responder, &mut initiator] {
         for _ in 0..MAX_TURNS {
-            assert_eq!(side.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+            assert_eq!(side.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
             turn(side, &mut ours);
         }
 
-        let beyond = side.receive(&mut ours, Message::End, FRESH, WALL_MS);
+        let beyond = side.receive(&mut ours, Message::End, FRESH, WALL);
         assert_eq!(beyond, Err(Refusal::Grammar));
         assert!(!side.summary().is_complete() || side.summary().claimed.node.is_some());
     }
@@ -152,22 +152,22 @@ fn the_peer_wants_and_purges_no_more_than_was_offered() {
         let mut ours = store_with(1, &values("key", 8));
         let begin = |ours: &mut _| {
             let mut responder = Exchange::respond(member());
-            assert_eq!(responder.receive(ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+            assert_eq!(responder.receive(ours, hello(2), FRESH, WALL), Ok(Next::Listen));
             responder
         };
 
-        let early = begin(&mut ours).receive(&mut ours, answer(vec![1]), FRESH, WALL_MS);
+        let early = begin(&mut ours).receive(&mut ours, answer(vec![1]), FRESH, WALL);
         assert_eq!(early, Err(Refusal::Grammar), "nothing was offered yet");
 
         let mut responder = begin(&mut ours);
-        assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+        assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
         turn(&mut responder, &mut ours);
         for hash in 0..8 {
             let answer = answer(vec![hash]);
-            assert_eq!(responder.receive(&mut ours, answer, FRESH, WALL_MS), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, answer, FRESH, WALL), Ok(Next::Listen));
         }
 
-        let beyond = responder.receive(&mut ours, answer(vec![8]), FRESH, WALL_MS);
+        let beyond = responder.receive(&mut ours, answer(vec![8]), FRESH, WALL);
         assert_eq!(beyond, Err(Refusal::Grammar));
     }
 }
@@ -178,7 +178,7 @@ fn a_turn_takes_a_limited_number_of_tasks() {
     let mut ours = store_with(1, &values("key", 20));
     for beyond in [0, 1] {
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
 
         let mut listed = 0;
         for number in 0.. {
@@ -188,14 +188,14 @@ fn a_turn_takes_a_limited_number_of_tasks() {
             let item = |rest| Item { hash: bucket.first() + rest + 1, version };
             let items = (0..count as u64).map(item).collect();
             let list = Message::List(bucket, items);
-            assert_eq!(responder.receive(&mut ours, list, FRESH, WALL_MS), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, list, FRESH, WALL), Ok(Next::Listen));
             listed += count;
             if count < MAX_LINE_ITEMS {
                 break;
             }
         }
 
-        assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+        assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
         let said = turn(&mut responder, &mut ours);
         let mut input = &said[..];
         let mut wanted = 0;
@@ -224,9 +224,9 @@ fn a_peer_that_wants_everything_is_sent_it_in_pieces() {
     let mut store = store_with(1, &ours);
     let mut responder = Exchange::respond(member());
     let empty = Message::List(Bucket::ROOT, vec![]);
-    assert_eq!(responder.receive(&mut store, hello(2), FRESH, WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut store, empty, FRESH, WALL_MS), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut store, Message::End, FRESH, WALL_MS), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut store, hello(2), FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut store, empty, FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut store, Message::End, FRESH, WALL), Ok(Next::Speak));
 
     let mut pieces = 0;
     let mut bytes = 0;
@@ -252,9 +252,9 @@ fn a_peer_that_wants_everything_is_sent_it_in_pieces() {
 #[test]
 fn a_newcomer_asks_for_everything_though_its_store_fills_before_its_turn_is_sent() {
     let mut ours = store(1);
-    let mut newcomer = call(member(), &mut ours, WALL_MS);
+    let mut newcomer = call(member(), &mut ours, WALL);
     for record in values("key", 100) {
-        let _ = ours.merge(record, WALL_MS);
+        let _ = ours.merge(record, WALL);
     }
 
     let text = String::from_utf8(turn(&mut newcomer, &mut ours)).unwrap();
@@ -271,13 +271,12 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
 
     let mut ours = store_with(2, &records);
     let mut responder = Exchange::respond(member());
-    let mut newcomer = call(member(), &mut store(1), WALL_MS);
+    let mut newcomer = call(member(), &mut store(1), WALL);
     let asked = turn(&mut newcomer, &mut store(1));
     let mut input = &asked[..];
     while !input.is_empty() {
-        let _ = responder
-            .receive(&mut ours, Message::read(&mut input).unwrap(), FRESH, WALL_MS)
-            .unwrap();
+        let _ =
+            responder.receive(&mut ours, Message::read(&mut input).unwrap(), FRESH, WALL).unwrap();
     }
 
     let mut large = 0;
@@ -305,7 +304,7 @@ fn records_that_arrive_together_share_steps() {
 
 #[test]
 fn a_shard_that_is_sent_in_slices_arrives_whole_and_once() {
-    let version = Version::new(WALL_MS, 0, 9);
+    let version = Version::new(NOW, 0, 9);
     // The first and the last shard, and one with all its keys in one slice.
     for bucket in [Bucket::of(0, 2), Bucket::of(u64::MAX, 2), Bucket::of(0x777 << 52, 3)] {
         let records: Vec<_> =
@@ -313,7 +312,7 @@ fn a_shard_that_is_sent_in_slices_arrives_whole_and_once() {
         let mut newcomer = store(1);
         let mut donor = store_with(2, &records);
 
-        let outcome = exchange(&mut newcomer, &mut donor, WALL_MS);
+        let outcome = exchange(&mut newcomer, &mut donor, WALL);
         assert_eq!((newcomer.root(), outcome.responder.counted.sent), (donor.root(), 300));
     }
 }

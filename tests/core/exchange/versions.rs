@@ -1,7 +1,7 @@
 //! How the two sides of a connection agree on a protocol version, and what version 2 adds.
 
 use crate::support::{
-    FRESH, Outcome, WALL_MS, call, exchange_as, member, store, store_with, values,
+    FRESH, NOW, Outcome, WALL, call, exchange_as, member, store, store_with, values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next};
 use gossip_sidecar::internals::core::store::{Entry, Limits, Store, Version};
@@ -20,9 +20,8 @@ fn exchanges(responder_version: u64, tombstone_ttl_ms: u64) -> [Outcome; 4] {
     let mut version = 1;
     std::array::from_fn(|index| {
         let initiator = ExchangeParams { protocol_version: version, ..member() };
-        let wall_ms = WALL_MS + index as u64;
-        let outcome =
-            exchange_as((&mut ours, initiator), (&mut theirs, responder.clone()), wall_ms);
+        let wall = WALL + index as u64;
+        let outcome = exchange_as((&mut ours, initiator), (&mut theirs, responder.clone()), wall);
         version = outcome.initiator.next_protocol_version;
         outcome
     })
@@ -56,7 +55,7 @@ fn an_initiator_without_the_sign_is_told_of_version_2_by_one_more_keeps_line() {
         let mut responder = Exchange::respond(ExchangeParams { tombstone_ttl_ms, ..member() });
         let mut turn = &b"hello 1 default 00000001 018bcfe56800 0 0000000000000000\n\n"[..];
         while let Ok(message) = Message::read(&mut turn) {
-            assert!(responder.receive(&mut ours, message, FRESH, WALL_MS).is_ok());
+            assert!(responder.receive(&mut ours, message, FRESH, WALL).is_ok());
         }
 
         let answer = String::from_utf8(responder.reply(&mut ours).bytes).unwrap();
@@ -77,16 +76,16 @@ fn a_line_that_only_later_nodes_understand_is_skipped_in_version_2_and_refused_i
         for (version, verdict) in [(1, Err(Refusal::Grammar)), (2, Ok(Next::Listen))] {
             let mut ours = store(1);
             let initiator =
-                call(ExchangeParams { protocol_version: version, ..member() }, &mut ours, WALL_MS);
+                call(ExchangeParams { protocol_version: version, ..member() }, &mut ours, WALL);
             let mut responder = Exchange::respond(member());
             let hello =
                 format!("hello {version} default 00000002 018bcfe56800 0 0000000000000000\n");
             let hello = Message::read(&mut hello.as_bytes()).expect("both are understood");
-            assert_eq!(responder.receive(&mut ours, hello, FRESH, WALL_MS), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, hello, FRESH, WALL), Ok(Next::Listen));
 
             for mut side in [initiator, responder] {
                 let unknown = Message::read(&mut line(length).as_bytes()).expect("it is a line");
-                assert_eq!(side.receive(&mut ours, unknown, FRESH, WALL_MS), verdict);
+                assert_eq!(side.receive(&mut ours, unknown, FRESH, WALL), verdict);
             }
         }
     }
@@ -106,18 +105,18 @@ fn store_with_hourly_purge(node: u32) -> Store {
 /// Sends a peer the tombstone of a value that was written two hours ago and has expired a minute
 /// ago. Returns how many tombstones the sender purges afterwards.
 fn purged_after_sending_an_old_expired_value(protocol_version: u64) -> usize {
-    let written = Version::new(WALL_MS - 2 * HOUR_MS, 0, 9);
-    let expired_ms = WALL_MS - 60_000;
-    let tombstone = Entry::tombstone("key", written).to_tombstone_from(expired_ms);
+    let written = Version::new(NOW - 2 * HOUR_MS, 0, 9);
+    let expired_at = WALL - 60_000;
+    let tombstone = Entry::tombstone("key", written).to_tombstone_from(expired_at.uncorrected());
     let mut ours = store_with_hourly_purge(1);
-    let _ = ours.merge(tombstone, expired_ms);
+    let _ = ours.merge(tombstone, expired_at);
 
     let params = speaking(protocol_version);
     let mut theirs = store_with_hourly_purge(2);
-    let outcome = exchange_as((&mut ours, params.clone()), (&mut theirs, params), WALL_MS);
+    let outcome = exchange_as((&mut ours, params.clone()), (&mut theirs, params), WALL);
     assert_eq!(outcome.initiator.counted.sent, 1);
 
-    ours.purge_expired(WALL_MS + 1)
+    ours.purge_expired(WALL + 1)
 }
 
 #[test]
@@ -131,14 +130,14 @@ fn the_deletion_of_a_short_lived_key_keeps_its_expiry_in_both_versions() {
     let ttl_ms = 60_000;
     for protocol_version in [1, 2] {
         let mut ours = store_with_hourly_purge(1);
-        let _ = ours.put("key", vec![1], Some(ttl_ms), WALL_MS);
-        let _ = ours.delete("key", WALL_MS);
+        let _ = ours.put("key", vec![1], Some(ttl_ms), WALL);
+        let _ = ours.delete("key", WALL);
 
         let params = speaking(protocol_version);
         let mut theirs = store_with_hourly_purge(2);
-        exchange_as((&mut ours, params.clone()), (&mut theirs, params), WALL_MS);
+        exchange_as((&mut ours, params.clone()), (&mut theirs, params), WALL);
 
         let tombstone = theirs.entry("key").expect("the deletion has arrived");
-        assert_eq!(tombstone.tombstone_start_ms(), Some(WALL_MS + ttl_ms), "{protocol_version}");
+        assert_eq!(tombstone.tombstone_start(), Some(NOW + ttl_ms), "{protocol_version}");
     }
 }

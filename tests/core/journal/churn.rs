@@ -6,8 +6,8 @@ use super::volume_sharers::{Locks, Sharers};
 use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{seeds, sized, tombstone, value};
 use fastrand::Rng;
-use gossip_sidecar::internals::core::disk::{SaveInterval, SaveReason};
-use gossip_sidecar::internals::core::store::{Entry, Limits, Merged, Version};
+use gossip_sidecar::internals::core::disk::SaveReason;
+use gossip_sidecar::internals::core::store::{Entry, Limits, Merged, SaveInterval, Version};
 use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 
 const LIMITS: Limits = Limits { max_store_bytes: 30_000, tombstone_ttl_ms: 2_000 };
@@ -97,8 +97,8 @@ fn written_beside_expiring_keys(change: fn(&mut Pod, &str)) -> u64 {
         }
         change(&mut pod, &format!("key {second}"));
 
-        let wall_ms = pod.process.wall_ms();
-        while pod.store().purge_expired(wall_ms) > 0 {}
+        let wall = pod.process.wall();
+        while pod.store().purge_expired(wall) > 0 {}
         pod.tick();
     }
 
@@ -119,11 +119,13 @@ fn a_few_deletions_among_expiring_keys_wear_the_disk_no_more_than_overwrites() {
 
 /// Fills the map with records of a peer, which may exceed the quota by a margin.
 fn fill_from_peer(pod: &mut Pod, record: fn(&str, Version) -> Entry) {
-    let wall_ms = pod.process.wall_ms();
+    let wall = pod.process.wall();
     for number in 0.. {
-        let record =
-            record(&format!("{}/{number}", pod.process.uptime_ms), Version::new(wall_ms, 0, 9));
-        if pod.store().merge(record, wall_ms) != Merged::Taken {
+        let record = record(
+            &format!("{}/{number}", pod.process.uptime_ms),
+            Version::new(wall.uncorrected(), 0, 9),
+        );
+        if pod.store().merge(record, wall) != Merged::Taken {
             break;
         }
     }
@@ -145,8 +147,8 @@ fn the_files_open_after_a_crash_in_the_save_that_drops_many_tombstones() {
 
         while pod.store().tombstones() > 0 {
             pod.process.uptime_ms += limits.tombstone_ttl_ms;
-            let wall_ms = pod.process.wall_ms();
-            pod.store().purge_expired(wall_ms);
+            let wall = pod.process.wall();
+            pod.store().purge_expired(wall);
         }
         fill_from_peer(&mut pod, |key, version| value(key, version, b""));
 

@@ -3,7 +3,7 @@
 use super::pod::{JOURNAL, Pod, SNAPSHOT, Start, USUAL};
 use super::{let_witness_see_all, rejoin};
 use crate::simulator::forgetful::ForgetfulDisk;
-use crate::support::{WALL_MS, exchange, sized, store};
+use crate::support::{WALL, exchange, sized, store};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::disk::{
     BadJournal, Rejection, SaveReason, Volume, read_records,
@@ -20,7 +20,7 @@ fn with_four_saves() -> (Pod, usize) {
     pod.save();
 
     // With a receipt, a rewrite has the most steps.
-    exchange(&mut pod.process.store, &mut store(7), WALL_MS);
+    exchange(&mut pod.process.store, &mut store(7), WALL);
     for key in ["first", "second"] {
         pod.put(key, "value", None);
         pod.save();
@@ -225,14 +225,14 @@ fn what_follows_damage_proves_nothing() {
     let mut pod = Pod::new();
     pod.save();
     let mut writer = store(7);
-    let _ = writer.put("theirs", Vec::new(), None, WALL_MS);
+    let _ = writer.put("theirs", Vec::new(), None, WALL);
     for _ in 0..2 {
-        exchange(&mut pod.process.store, &mut writer, WALL_MS);
+        exchange(&mut pod.process.store, &mut writer, WALL);
     }
     pod.save();
-    let _ = writer.put("later", Vec::new(), None, WALL_MS);
+    let _ = writer.put("later", Vec::new(), None, WALL);
     for _ in 0..2 {
-        exchange(&mut pod.process.store, &mut writer, WALL_MS);
+        exchange(&mut pod.process.store, &mut writer, WALL);
     }
     pod.save();
     assert!(Pod::start(&pod.disk, 2).process.store.proof.version_vector.revision_of(7).is_some());
@@ -336,7 +336,7 @@ fn two_generations(successor: Successor) -> [(Vec<u8>, Vec<u8>); 2] {
     let mut pod = Pod::start(&first.disk, 2);
     let older = write_journal(&mut pod);
 
-    let later = Start { wall_ms: WALL_MS + 1_000, ..USUAL };
+    let later = Start { wall: WALL + 1_000, ..USUAL };
     match successor {
         Successor::SameProcess => {}
         Successor::Restarted => pod = Pod::start_as(&pod.disk, 3, later),
@@ -348,7 +348,7 @@ fn two_generations(successor: Successor) -> [(Vec<u8>, Vec<u8>); 2] {
             let mut peer = Pod::start_as(&ForgetfulDisk::default(), 3, later);
             pod.process.uptime_ms += 1_000;
             for _ in 0..2 {
-                exchange(peer.store(), pod.store(), later.wall_ms);
+                exchange(peer.store(), pod.store(), later.wall);
             }
             pod = peer;
         }

@@ -2,7 +2,7 @@
 
 use super::let_witness_see_all;
 use super::pod::{JOURNAL, Pod, SNAPSHOT};
-use crate::support::{WALL_MS, exchange, seeds, sized, store};
+use crate::support::{WALL, exchange, seeds, sized, store};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::disk::{SaveOutcome, SaveReason};
 
@@ -26,7 +26,7 @@ fn with_a_journal() -> Pod {
 fn confirm(pod: &mut Pod) {
     let mut witness = store(7);
     let_witness_see_all(&mut witness, pod);
-    exchange(&mut pod.process.store, &mut witness, WALL_MS);
+    exchange(&mut pod.process.store, &mut witness, WALL);
     assert!(!pod.process.store.proof.receipts.all().is_empty());
 }
 
@@ -97,8 +97,8 @@ fn what_a_failed_save_has_taken_is_appended_once_it_fits_and_nothing_else() {
     pod.disk.fill_up_to(2_000);
     pod.fill(5, 1_000);
     pod.put("key 5", "expires during the save", Some(3));
-    pod.process.meanwhile = Some(Box::new(|store, wall_ms| {
-        store.purge_expired(wall_ms);
+    pod.process.meanwhile = Some(Box::new(|store, wall| {
+        store.purge_expired(wall);
     }));
 
     assert!(!pod.try_save(SaveReason::Running));

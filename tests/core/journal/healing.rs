@@ -7,7 +7,7 @@ use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers};
 use crate::support::{seen, sized};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::disk::{Rejection, SaveOutcome, SaveReason, Volume};
-use gossip_sidecar::internals::core::store::Limits;
+use gossip_sidecar::internals::core::store::{Limits, WallTime};
 
 fn keys(pod: &Pod) -> Vec<String> {
     pod.values().into_keys().collect()
@@ -122,12 +122,13 @@ fn each_record_is_judged_by_its_own_age() {
         writer.put(key, "value", None);
     }
 
-    let start = Start { wall_ms: USUAL.wall_ms + hour_ms / 2 + 60_000, ..USUAL };
+    let start = Start { wall: USUAL.wall + hour_ms / 2 + 60_000, ..USUAL };
     let mut finder = finding_files_of(&mut writer, start);
     survey(&mut finder);
     assert_eq!((keys(&finder), finder.faults().len()), (vec!["recent".to_owned()], 1));
 
-    let mut at_1970 = finding_files_of(&mut writer, Start { wall_ms: 0, ..USUAL });
+    let mut at_1970 =
+        finding_files_of(&mut writer, Start { wall: WallTime::from_unix_ms(0), ..USUAL });
     survey(&mut at_1970);
     assert_eq!((keys(&at_1970).len(), at_1970.faults().len()), (0, 1));
 }
@@ -141,7 +142,7 @@ fn a_recent_value_stays_out_if_the_pod_has_provably_deleted_it() {
     writer.put("later", "value", None);
 
     let mut finder = finding_files_of(&mut writer, USUAL);
-    finder.store().record_seen(seen(1, revision), USUAL.wall_ms);
+    finder.store().record_seen(seen(1, revision), USUAL.wall);
     survey(&mut finder);
     assert_eq!((keys(&finder), finder.faults()), (vec!["later".to_owned()], vec![]));
 }

@@ -16,25 +16,24 @@ mod healing;
 mod sharing_at_random;
 mod races;
 
-use crate::support::{WALL_MS, exchange, exchange_as, member, params_at, store};
-use gossip_sidecar::internals::core::disk::{SaveInterval, SaveReason};
-use gossip_sidecar::internals::core::store::{Entry, Merged, Store, Version};
+use crate::support::{NOW, WALL, exchange, exchange_as, member, params_at, store};
+use gossip_sidecar::internals::core::disk::SaveReason;
+use gossip_sidecar::internals::core::store::{
+    Entry, Merged, SaveInterval, Store, Version, WallTime,
+};
 use pod::{INTERVAL_MS, JOURNAL, Pod, ROOMY, SNAPSHOT, Start, USUAL};
 
 /// Has the witness call the pod until it has all entries and has seen the pod's latest revision.
 fn let_witness_see_all(witness: &mut Store, pod: &mut Pod) {
     for _ in 0..2 {
-        exchange(witness, &mut pod.process.store, WALL_MS);
+        exchange(witness, &mut pod.process.store, WALL);
     }
 }
 
 /// A restored pod calls a peer. Returns how many entries the pod has dropped.
 fn rejoin(pod: &mut Pod, peer: &mut Store) -> u64 {
     let params = params_at(&mut pod.process.rejoin, 0);
-    exchange_as((&mut pod.process.store, params), (peer, member()), WALL_MS)
-        .initiator
-        .counted
-        .purged
+    exchange_as((&mut pod.process.store, params), (peer, member()), WALL).initiator.counted.purged
 }
 
 #[test]
@@ -77,7 +76,7 @@ fn what_lasts_is_due_within_a_second_and_renewals_within_the_interval() {
 
         pod.put("key", "after", ttl_ms);
         assert_eq!(pod.due_in_ms(), due_ms, "{before:?} {ttl_ms:?}");
-        pod.process.store.delete("key", WALL_MS);
+        pod.process.store.delete("key", WALL);
         assert_eq!(pod.due_in_ms(), soon);
     }
 
@@ -195,7 +194,7 @@ fn an_entry_that_is_gone_without_a_record_stays_gone() {
     pod.assert_is_on_disk();
 
     // A tombstone that runs out before the next save.
-    pod.process.store.delete("key 1", WALL_MS);
+    pod.process.store.delete("key 1", WALL);
     pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;
     pod.tick();
     assert_eq!(pod.process.store.root().count, 0);
@@ -204,14 +203,14 @@ fn an_entry_that_is_gone_without_a_record_stays_gone() {
 
 #[test]
 fn a_deleted_login_stays_gone_if_its_tombstone_ends_before_the_next_save() {
-    let expires_ms = WALL_MS + 10 * ROOMY.tombstone_ttl_ms;
+    let expires_at = NOW + 10 * ROOMY.tombstone_ttl_ms;
     let mut pod = Pod::new();
-    pod.put("login", "user", Some(expires_ms - WALL_MS));
+    pod.put("login", "user", Some(expires_at.ms_since(NOW)));
     pod.save();
 
-    let deletion = Entry::tombstone("login", Version::new(WALL_MS + 1, 0, 9));
-    let logout = deletion.to_tombstone_from(expires_ms).with_ephemeral(true);
-    assert_eq!(pod.store().merge(logout, WALL_MS), Merged::Taken);
+    let deletion = Entry::tombstone("login", Version::new(NOW + 1, 0, 9));
+    let logout = deletion.to_tombstone_from(expires_at).with_ephemeral(true);
+    assert_eq!(pod.store().merge(logout, WALL), Merged::Taken);
 
     pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;
     pod.tick();
@@ -230,7 +229,12 @@ fn a_clock_at_1970_brings_no_expired_value_of_the_journal_back() {
     }
 
     assert!(pod.disk.read(JOURNAL).len() > 5_000 && pod.due_in_ms().is_none());
-    assert_eq!(Pod::start_as(&pod.disk, 2, Start { wall_ms: 0, ..USUAL }).values().len(), 0);
+    assert_eq!(
+        Pod::start_as(&pod.disk, 2, Start { wall: WallTime::from_unix_ms(0), ..USUAL })
+            .values()
+            .len(),
+        0
+    );
 }
 
 #[test]
@@ -239,14 +243,14 @@ fn a_deletion_that_no_peer_has_had_outlasts_its_time_and_a_power_cut() {
     pod.put("key", "value", None);
     pod.save();
     pod.process.store.expiry.record_all_delivered(0);
-    assert!(pod.process.store.delete("key", WALL_MS).is_some());
+    assert!(pod.process.store.delete("key", WALL).is_some());
 
     pod.process.uptime_ms += 2 * ROOMY.tombstone_ttl_ms;
     pod.put("later", "value", None);
     pod.tick();
     assert!(!pod.disk.read(JOURNAL).is_empty() && pod.due_in_ms().is_none());
 
-    let next = Pod::start_as(&pod.disk, 2, Start { wall_ms: pod.process.wall_ms(), ..USUAL });
+    let next = Pod::start_as(&pod.disk, 2, Start { wall: pod.process.wall(), ..USUAL });
     assert_eq!(next.process.store.tombstones(), 1);
 }
 

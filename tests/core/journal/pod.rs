@@ -1,13 +1,15 @@
 //! A pod without a network: a store, its saver, and a disk that forgets what was not synced.
 
 use crate::simulator::forgetful::ForgetfulDisk;
-use crate::support::{WALL_MS, assert_consistent, new_rejoin};
+use crate::support::{WALL, assert_consistent, new_rejoin};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::disk::{
-    Notice, SaveInterval, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock, restore,
+    Notice, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock, restore,
 };
 use gossip_sidecar::internals::core::gossip::Rejoin;
-use gossip_sidecar::internals::core::store::{Limits, NodeRevision, SHARDS, Store};
+use gossip_sidecar::internals::core::store::{
+    Limits, NodeRevision, SHARDS, SaveInterval, Store, WallTime,
+};
 use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 use std::collections::BTreeMap;
 use std::io;
@@ -20,32 +22,32 @@ pub const INTERVAL_MS: u64 = 30_000;
 pub const ROOMY: Limits = Limits { max_store_bytes: 1 << 30, tombstone_ttl_ms: 3_600_000 };
 
 /// What the application does between two steps of a save, given the store and the wall time.
-type Meanwhile = Box<dyn FnMut(&mut Store, u64)>;
+type Meanwhile = Box<dyn FnMut(&mut Store, WallTime)>;
 
 /// The part of a pod that is lost with a restart.
 pub struct Process {
     pub store: Store,
     pub rejoin: Rejoin,
-    started_ms: u64,
+    started_at: WallTime,
     pub uptime_ms: u64,
     pub meanwhile: Option<Meanwhile>,
 }
 
 impl Process {
-    pub fn wall_ms(&self) -> u64 {
-        self.started_ms + self.uptime_ms
+    pub fn wall(&self) -> WallTime {
+        self.started_at + self.uptime_ms
     }
 }
 
 impl SaverHost for Process {
-    fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64)) {
-        let wall_ms = self.wall_ms();
+    fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, WallTime)) {
+        let wall = self.wall();
         if let Some(meanwhile) = &mut self.meanwhile {
             self.uptime_ms += 1;
-            meanwhile(&mut self.store, wall_ms);
+            meanwhile(&mut self.store, wall);
         }
-        self.store.note_time(self.wall_ms(), self.uptime_ms);
-        step(&mut self.store, wall_ms);
+        self.store.note_time(self.wall(), self.uptime_ms);
+        step(&mut self.store, wall);
     }
 
     fn former_ids(&self) -> Vec<NodeRevision> {
@@ -74,7 +76,7 @@ pub struct Pod {
 pub struct Start {
     pub cluster: &'static str,
     pub limits: Limits,
-    pub wall_ms: u64,
+    pub wall: WallTime,
     pub interval: SaveInterval,
     pub lock: VolumeLock,
 }
@@ -82,7 +84,7 @@ pub struct Start {
 pub const USUAL: Start = Start {
     cluster: "default",
     limits: ROOMY,
-    wall_ms: WALL_MS,
+    wall: WALL,
     interval: SaveInterval::Default { ms: INTERVAL_MS },
     lock: VolumeLock::Ours,
 };
@@ -97,12 +99,12 @@ impl Pod {
     }
 
     pub fn start_as(disk: &ForgetfulDisk, id: u32, start: Start) -> Self {
-        let Start { cluster, limits, wall_ms, interval, lock } = start;
+        let Start { cluster, limits, wall, interval, lock } = start;
         let mut disk = disk.clone();
         let empty = || Store::new(id, id.into(), limits);
         let mut restored = empty();
         let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut restored);
-        let (former_ids, sources) = restore(&mut disk, cluster, with_store, &empty, wall_ms);
+        let (former_ids, sources) = restore(&mut disk, cluster, with_store, &empty, wall);
         assert_consistent(&restored);
 
         let mut rejected = Vec::new();
@@ -118,25 +120,25 @@ impl Pod {
         }
 
         let mut process =
-            Process { store, rejoin, started_ms: wall_ms, uptime_ms: 0, meanwhile: None };
+            Process { store, rejoin, started_at: wall, uptime_ms: 0, meanwhile: None };
         let saver = Saver::new(cluster, interval, sources, lock, &mut process);
         Self { process, saver, disk, rejected }
     }
 
     /// The store, which knows the time.
     pub fn store(&mut self) -> &mut Store {
-        self.process.store.note_time(self.process.wall_ms(), self.process.uptime_ms);
+        self.process.store.note_time(self.process.wall(), self.process.uptime_ms);
         &mut self.process.store
     }
 
     pub fn put(&mut self, key: &str, value: impl Into<Vec<u8>>, ttl_ms: Option<u64>) {
-        let wall_ms = self.process.wall_ms();
-        let _ = self.store().put(key, value.into(), ttl_ms, wall_ms);
+        let wall = self.process.wall();
+        let _ = self.store().put(key, value.into(), ttl_ms, wall);
     }
 
     pub fn delete(&mut self, key: &str) {
-        let wall_ms = self.process.wall_ms();
-        self.store().delete(key, wall_ms);
+        let wall = self.process.wall();
+        self.store().delete(key, wall);
     }
 
     /// The files that the saves have moved since this was last asked, by their new names.
@@ -190,8 +192,8 @@ impl Pod {
     /// Lets a second pass, and saves if that is due.
     pub fn tick(&mut self) {
         self.process.uptime_ms += 1_000;
-        let wall_ms = self.process.wall_ms();
-        self.process.store.purge_expired(wall_ms);
+        let wall = self.process.wall();
+        self.process.store.purge_expired(wall);
         self.survey_if_due();
         if self.due_in_ms() == Some(0) {
             self.save();

@@ -1,7 +1,7 @@
 //! What is back on the volume after a power cut at any step of a save.
 
 use super::pod::{JOURNAL, Pod, SNAPSHOT};
-use crate::support::{WALL_MS, exchange, seeds, sized, store};
+use crate::support::{WALL, exchange, seeds, sized, store};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::disk::SaveReason;
 use std::cell::Cell;
@@ -17,7 +17,7 @@ fn change_some_keys(pod: &mut Pod, rng: &mut Rng, allowed: &mut AllowedValues) {
         let key = format!("key {}", rng.usize(..30));
         let value = vec![rng.alphanumeric() as u8; [1, 100, 9_000][rng.usize(..3)]];
         if rng.u8(..4) == 0 {
-            pod.process.store.delete(&key, WALL_MS);
+            pod.process.store.delete(&key, WALL);
         } else {
             pod.put(&key, value, None);
         }
@@ -103,10 +103,10 @@ fn the_journal_goes_on_while_a_large_snapshot_is_written() {
         let disk = pod.disk.clone();
         let last_alive_ms = Rc::new(Cell::new(0));
         let noted_ms = last_alive_ms.clone();
-        pod.process.meanwhile = Some(Box::new(move |store, wall_ms| {
-            if !disk.is_cut() && wall_ms % 10 == 0 {
-                let _ = store.put(&format!("at {wall_ms}"), Vec::new(), None, wall_ms);
-                noted_ms.set(wall_ms);
+        pod.process.meanwhile = Some(Box::new(move |store, wall| {
+            if !disk.is_cut() && wall.unix_ms() % 10 == 0 {
+                let _ = store.put(&format!("at {}", wall.unix_ms()), Vec::new(), None, wall);
+                noted_ms.set(wall.unix_ms());
             }
         }));
 
@@ -194,14 +194,14 @@ fn the_journal_vouches_for_no_entry_that_it_lacks() {
             pod.save();
             pod.fill(4, 10_000);
             let mut writer = store(7);
-            let _ = writer.put("late", Vec::new(), None, WALL_MS);
+            let _ = writer.put("late", Vec::new(), None, WALL);
 
             let mut step = 0;
-            pod.process.meanwhile = Some(Box::new(move |store, wall_ms| {
+            pod.process.meanwhile = Some(Box::new(move |store, wall| {
                 step += 1;
                 if step == arrives_at {
                     for _ in 0..2 {
-                        exchange(store, &mut writer, wall_ms);
+                        exchange(store, &mut writer, wall);
                     }
                     assert!(store.proof.version_vector.revision_of(7).is_some());
                 }

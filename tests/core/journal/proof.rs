@@ -47,9 +47,9 @@ fn old_entries_that_arrive_during_a_snapshot_are_covered_by_its_checkpoint() {
     let mut pod = Pod::new();
     pod.fill(100, 10);
     let mut arriving = values("old", 50);
-    pod.process.meanwhile = Some(Box::new(move |store, wall_ms| {
+    pod.process.meanwhile = Some(Box::new(move |store, wall| {
         if let Some(record) = arriving.pop() {
-            let _ = store.merge(record, wall_ms);
+            let _ = store.merge(record, wall);
         }
     }));
     pod.save();

@@ -81,8 +81,8 @@ fn with_superfluous_files() -> Sharers {
     group.run_for(FEW_SECONDS_MS);
 
     let record = group.pod(2).store().entry("first").expect("it was written").clone();
-    let now_ms = group.now_ms();
-    let _ = group.pod(1).store().merge(record, now_ms);
+    let wall = group.wall();
+    let _ = group.pod(1).store().merge(record, wall);
     group.sharer(1).health = Health::Well;
     group.pod(1).process.uptime_ms += SURVEY_MS;
     group.pod(1).survey_if_due();

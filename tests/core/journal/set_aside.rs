@@ -3,10 +3,10 @@
 
 use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::{let_witness_see_all, rejoin};
-use crate::support::{WALL_MS, store};
+use crate::support::{WALL, store};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::disk::SaveReason;
-use gossip_sidecar::internals::core::store::Limits;
+use gossip_sidecar::internals::core::store::{Limits, WallTime};
 
 /// Leaves a snapshot, and a journal with one more key.
 fn good_files() -> Pod {
@@ -19,8 +19,11 @@ fn good_files() -> Pod {
 }
 
 /// A later start, with limits that are too small for [`good_files`].
-const TOO_SMALL: Start =
-    Start { limits: Limits { max_store_bytes: 2_000, ..ROOMY }, wall_ms: WALL_MS + 1_000, ..USUAL };
+const TOO_SMALL: Start = Start {
+    limits: Limits { max_store_bytes: 2_000, ..ROOMY },
+    wall: WallTime::from_unix_ms(WALL.unix_ms() + 1_000),
+    ..USUAL
+};
 
 #[test]
 fn files_that_were_set_aside_come_back_with_what_was_saved_meanwhile_whenever_the_power_fails() {

@@ -4,8 +4,8 @@ use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::volume_sharers::{Health, Locks, SURVEY_MS, Sharers, TICK_MS};
 use crate::support::sized;
 use fastrand::Rng;
-use gossip_sidecar::internals::core::disk::{Rejection, SaveInterval, SaveOutcome, SaveReason};
-use gossip_sidecar::internals::core::store::Limits;
+use gossip_sidecar::internals::core::disk::{Rejection, SaveOutcome, SaveReason};
+use gossip_sidecar::internals::core::store::{Limits, SaveInterval};
 
 /// By then a pod has saved its write itself.
 pub const FEW_SECONDS_MS: u64 = 4_500;
@@ -89,7 +89,7 @@ fn a_pod_saves_itself_what_the_holder_does_not_and_stops_when_that_is_back() {
 
         // From then on it takes a second, also for the writes of the third pod.
         for id in [2, 3, 2, 3] {
-            let key = format!("at {}", group.now_ms());
+            let key = format!("at {}", group.wall().unix_ms());
             group.pod(id).put(&key, "value", None);
             group.run_for(1_000);
             assert!(group.after_power_cut().contains_key(&key), "{health:?}");
@@ -183,8 +183,8 @@ fn a_write_that_the_holder_has_not_synced_does_not_count_as_saved() {
         let mut group = Sharers::new(2, Locks::Work);
         group.pod(2).put("key", "value", None);
         let record = group.pod(2).store().entry("key").expect("just written").clone();
-        let now_ms = group.now_ms();
-        let _ = group.pod(1).store().merge(record, now_ms);
+        let wall = group.wall();
+        let _ = group.pod(1).store().merge(record, wall);
 
         // The holder hangs in the middle of its save, and never gets to undo it.
         group.disk.cut_after(steps);

@@ -36,7 +36,7 @@ impl Promises {
             group.pod(pod).values().into_keys().find(is_saved).filter(|_| rng.u8(..3) == 0);
 
         let is_deletion = victim.is_some();
-        let key = victim.unwrap_or_else(|| format!("at {}", group.now_ms()));
+        let key = victim.unwrap_or_else(|| format!("at {}", group.wall().unix_ms()));
         if is_deletion {
             self.saved.remove(&key);
             group.pod(pod).delete(&key);

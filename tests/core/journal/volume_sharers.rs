@@ -7,7 +7,7 @@ use crate::support::{exchange_as, member};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::disk::{SaveOutcome, SaveReason, Volume, VolumeLock};
 use gossip_sidecar::internals::core::exchange::ExchangeParams;
-use gossip_sidecar::internals::core::store::SHARDS;
+use gossip_sidecar::internals::core::store::{SHARDS, WallTime};
 use std::collections::BTreeMap;
 
 pub const TICK_MS: u64 = 50;
@@ -78,8 +78,8 @@ impl Sharers {
         group
     }
 
-    pub fn now_ms(&self) -> u64 {
-        self.start.wall_ms
+    pub fn wall(&self) -> WallTime {
+        self.start.wall
     }
 
     pub fn start_pod(&mut self) -> u32 {
@@ -123,7 +123,7 @@ impl Sharers {
 
     /// Lets a pod make its last save and exit. Returns how long that has taken.
     pub fn stop(&mut self, id: u32) -> u64 {
-        let began_ms = self.now_ms();
+        let began_at = self.wall();
         while matches!(
             self.pod(id).save_as(SaveReason::Exit).expect("it works"),
             SaveOutcome::Awaited
@@ -131,7 +131,7 @@ impl Sharers {
             self.run_for(TICK_MS);
         }
         self.kill(id);
-        self.now_ms() - began_ms
+        self.wall().ms_since(began_at)
     }
 
     pub fn run_for(&mut self, ms: u64) {
@@ -139,14 +139,14 @@ impl Sharers {
             self.gossip();
             self.pods.values_mut().for_each(Sharer::save_if_due);
 
-            self.start.wall_ms += TICK_MS;
+            self.start.wall = self.start.wall + TICK_MS;
             self.pods.values_mut().for_each(|sharer| sharer.pod.process.uptime_ms += TICK_MS);
         }
     }
 
     /// Each pod that is well calls each other.
     fn gossip(&mut self) {
-        let now_ms = self.now_ms();
+        let wall = self.wall();
         let params =
             || ExchangeParams { tombstone_ttl_ms: self.start.limits.tombstone_ttl_ms, ..member() };
         let is_well = |sharer: &&mut Sharer| sharer.health == Health::Well;
@@ -156,7 +156,7 @@ impl Sharers {
             well.rotate_left(1);
             let (caller, others) = well.split_first_mut().expect("there is one");
             for other in others {
-                exchange_as((caller.pod.store(), params()), (other.pod.store(), params()), now_ms);
+                exchange_as((caller.pod.store(), params()), (other.pod.store(), params()), wall);
             }
         }
     }
@@ -164,7 +164,7 @@ impl Sharers {
     /// What a pod would restore if the power failed now. Only the disk is affected.
     #[track_caller]
     pub fn after_power_cut(&self) -> BTreeMap<String, Vec<u8>> {
-        self.disk.reboot(&mut Rng::with_seed(self.now_ms()));
+        self.disk.reboot(&mut Rng::with_seed(self.wall().unix_ms()));
         let next = Pod::start_as(&self.disk, u32::MAX, self.start);
         assert_eq!(next.rejected, [""; 0]);
         next.values()
@@ -226,8 +226,8 @@ impl Sharer {
             return;
         }
 
-        let wall_ms = self.pod.process.wall_ms();
-        self.pod.store().purge_expired(wall_ms);
+        let wall = self.pod.process.wall();
+        self.pod.store().purge_expired(wall);
         self.pod.survey_if_due();
 
         // A follower may read on and start over for the writes that it has taken, and for later

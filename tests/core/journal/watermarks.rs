@@ -5,7 +5,7 @@ use super::sharing::FORGETFUL;
 use super::volume_sharers::{Health, Locks, Sharers};
 use crate::support::seen;
 use gossip_sidecar::internals::core::disk::SaveReason;
-use gossip_sidecar::internals::core::store::{Store, UNREACHABLE_REVISION};
+use gossip_sidecar::internals::core::store::{Store, Timestamp, UNREACHABLE_REVISION};
 use siphasher::sip::SipHasher13;
 
 const DAY_MS: u64 = 86_400_000;
@@ -18,7 +18,7 @@ fn add_evidence(pod: &mut Pod, peer: u32) {
     let revision = store.set_checkpoint();
     store.proof.record_receipt(peer, 70, revision);
     store.proof.version_vector.record(seen(peer, 70));
-    store.proof.watermarks.raise(peer.into());
+    store.proof.watermarks.raise(Timestamp::from_unix_ms(peer.into()));
 }
 
 /// Whether this peer's item in the version vector has watermarks, and whether its receipt has.
@@ -53,7 +53,7 @@ fn watermarked_evidence_and_its_watermarks_outlast_a_new_snapshot() {
 
         let mut next = Pod::start(&pod.disk, 2);
         assert_eq!(has_watermarks(next.store(), 7), [true, true]);
-        assert_eq!(next.store().proof.watermarks.all(), [7]);
+        assert_eq!(next.store().proof.watermarks.all(), [Timestamp::from_unix_ms(7)]);
     }
 }
 
@@ -101,13 +101,13 @@ fn stale_files_with_a_login(start: Start, is_logged_out: bool) -> Sharers {
     assert!(group.pod(1).try_save(SaveReason::Exit));
     group.sharer(1).health = Health::Frozen;
 
-    let fast_ms = group.now_ms() + LOGIN_TTL_MS + DAY_MS;
+    let fast_clock = group.wall() + LOGIN_TTL_MS + DAY_MS;
     group.pod(2).store().expiry.note_alone();
     if is_logged_out {
         group.pod(2).delete("login");
         group.run_for(45_000);
     } else {
-        while group.pod(2).store().purge_expired(fast_ms) > 0 {}
+        while group.pod(2).store().purge_expired(fast_clock) > 0 {}
     }
 
     assert_eq!(group.pod(2).store().root().count, 0);

@@ -1,11 +1,11 @@
 //! What the forms that exist only for older releases mean.
 
-use gossip_sidecar::internals::core::store::{Entry, Version};
+use gossip_sidecar::internals::core::store::{Entry, Timestamp, Version, WallTime};
 use gossip_sidecar::internals::core::wire::{
     Closing, Dialect, Heard, Hello, Message, USUAL_TOMBSTONE_TTL_MS,
 };
 
-const HELLO_MS: u64 = 5_000;
+const HELLO_AT: Timestamp = Timestamp::from_unix_ms(5_000);
 const DONE: &str = "done 00000002 0 0\n";
 const DEL: &str = "del 0000000000010002-00000003 1\nk\n";
 
@@ -13,7 +13,14 @@ const DEL: &str = "del 0000000000010002-00000003 1\nk\n";
 /// the version of the next exchange.
 fn hear(version: u64, lines: &str) -> (Heard, u64) {
     let cluster = "default".into();
-    let hello = Hello { version, cluster, node: 1, clock_ms: HELLO_MS, count: 0, root: 0 };
+    let hello = Hello {
+        version,
+        cluster,
+        node: 1,
+        clock: WallTime::from_unix_ms(HELLO_AT.unix_ms()),
+        count: 0,
+        root: 0,
+    };
     let mut dialect = Dialect::new(&hello, version);
 
     let mut input = lines.as_bytes();
@@ -55,7 +62,10 @@ fn keeps_states_a_ttl_or_announces_version_2_or_belongs_to_a_record() {
 #[test]
 fn an_empty_seen_marks_only_the_record_directly_behind_it() {
     assert!(tombstone_after("seen\n").is_ephemeral());
-    assert_eq!(tombstone_after("seen\nkeeps 5000\n").tombstone_start_ms(), Some(5_000));
+    assert_eq!(
+        tombstone_after("seen\nkeeps 5000\n").tombstone_start(),
+        Some(Timestamp::from_unix_ms(5_000))
+    );
 
     for lines in ["", "seen\nmissing\n", "seen\n\n", &format!("seen\n{DEL}")] {
         assert!(!tombstone_after(lines).is_ephemeral(), "{lines:?}");
@@ -64,20 +74,20 @@ fn an_empty_seen_marks_only_the_record_directly_behind_it() {
 
 #[test]
 fn a_del_is_a_deletion_only_if_it_is_fresh_or_its_sender_would_have_marked_an_expiry() {
-    let is_deletion = |version, lines: &str, written_ms| {
-        let del = format!("del {} 1\nk\n", Version::new(written_ms, 0, 3));
+    let is_deletion = |version, lines: &str, written_at| {
+        let del = format!("del {} 1\nk\n", Version::new(written_at, 0, 3));
         let (Heard::Record(record), _) = hear(version, &format!("{lines}{del}")) else { panic!() };
 
         // The tombstone lasts as long either way.
-        assert_eq!(record.tombstone_start_ms().unwrap_or(written_ms), written_ms);
-        record.is_deletion(HELLO_MS)
+        assert_eq!(record.tombstone_start().unwrap_or(written_at), written_at);
+        record.is_deletion(HELLO_AT)
     };
 
-    assert!(is_deletion(1, "", HELLO_MS - 1_000));
-    assert!(!is_deletion(1, "", HELLO_MS - 1_001));
-    assert!(!is_deletion(1, "", HELLO_MS + 1_001));
-    assert!(is_deletion(1, "keeps 86400000\n", 0));
-    assert!(is_deletion(2, "", 0));
+    assert!(is_deletion(1, "", HELLO_AT - 1_000));
+    assert!(!is_deletion(1, "", HELLO_AT - 1_001));
+    assert!(!is_deletion(1, "", HELLO_AT + 1_001));
+    assert!(is_deletion(1, "keeps 86400000\n", Timestamp::BEGINNING));
+    assert!(is_deletion(2, "", Timestamp::BEGINNING));
 }
 
 #[test]
@@ -108,6 +118,10 @@ fn a_responder_that_could_say_legacy_and_does_not_purges_by_the_old_rule() {
         (1, "", Some(u64::MAX)),
         (1, "keeps 86400000\n", None),
     ] {
-        assert_eq!(closing_after(version, lines).0.legacy_until_ms, expected, "{lines:?}");
+        assert_eq!(
+            closing_after(version, lines).0.legacy_until,
+            expected.map(Timestamp::from_unix_ms),
+            "{lines:?}"
+        );
     }
 }

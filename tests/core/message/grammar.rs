@@ -2,20 +2,22 @@
 
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
-use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Item, NodeRevision, Size, Version};
+use gossip_sidecar::internals::core::store::{
+    Bucket, FAN_OUT, Item, NodeRevision, Size, Timestamp, Version, WallTime,
+};
 use gossip_sidecar::internals::core::wire::{
     Extension, Hello, MapStatus, Message, ReadError, Refusal, Subtree, WIRE_VERSIONS,
 };
 
 #[test]
 fn the_text_of_each_message_is_pinned() {
-    let version = Version::new(0x019a_bcde_f011, 1, 0x1a2b_3c4d);
+    let version = Version::new(Timestamp::from_unix_ms(0x019a_bcde_f011), 1, 0x1a2b_3c4d);
     let item = |hash| Item { hash, version };
     let hello = Hello {
         version: 1,
         cluster: "default".into(),
         node: 0x1a2b_3c4d,
-        clock_ms: 0x019a_bcde_f012,
+        clock: WallTime::from_unix_ms(0x019a_bcde_f012),
         count: 3,
         root: 0x00d5_a6a1_b2c3_d4e5,
     };

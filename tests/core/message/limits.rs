@@ -3,7 +3,7 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::internals::core::store::{
-    Bucket, END_OF_TIME_MS, FAN_OUT, Item, MAX_DEPTH, NodeRevision, Version,
+    Bucket, FAN_OUT, Item, MAX_DEPTH, NodeRevision, Timestamp, Version, WallTime,
 };
 use gossip_sidecar::internals::core::wire::{
     Hello, MAX_CLUSTER_BYTES, MAX_KEY_BYTES, MAX_LINE_BYTES, MAX_LINE_ITEMS, MAX_PEER_ADDRESSES,
@@ -32,14 +32,14 @@ fn a_line_beyond_the_limit_is_refused() {
 
 #[test]
 fn the_longest_messages_fit_into_a_line() {
-    let version = Version::new(END_OF_TIME_MS - 1, u16::MAX, u32::MAX);
+    let version = Version::new(Timestamp::LAST_VALID, u16::MAX, u32::MAX);
     let hashes: Vec<u64> = (0..MAX_LINE_ITEMS as u64).map(|index| u64::MAX - 99 + index).collect();
     let items: Vec<Item> = hashes.iter().map(|&hash| Item { hash, version }).collect();
     let hello = Hello {
         version: 1,
         cluster: "c".repeat(MAX_CLUSTER_BYTES).into(),
         node: u32::MAX,
-        clock_ms: END_OF_TIME_MS - 1,
+        clock: WallTime::from_unix_ms(Timestamp::LAST_VALID.unix_ms()),
         count: u64::MAX,
         root: u64::MAX,
     };
@@ -64,7 +64,7 @@ fn the_longest_messages_fit_into_a_line() {
 
 #[test]
 fn a_line_with_more_items_than_the_limit_is_refused() {
-    let version = Version::new(1, 2, 3);
+    let version = Version::new(Timestamp::from_unix_ms(1), 2, 3);
     let items = |count| (0..count as u64).map(|hash| Item { hash, version }).collect::<Vec<_>>();
     let hashes = |count| (0..count as u64).collect::<Vec<_>>();
     type Line = fn(Vec<Item>, Vec<u64>) -> Message;
@@ -101,7 +101,7 @@ fn more_addresses_than_the_limit_are_refused() {
 
 #[test]
 fn keys_and_values_beyond_their_limits_are_refused() {
-    let version = Version::new(1, 2, 3);
+    let version = Version::new(Timestamp::from_unix_ms(1), 2, 3);
     let key = "k".repeat(MAX_KEY_BYTES);
     for record in [value(&key, version, b""), tombstone(&key, version)] {
         let longest = Message::Record(record);
@@ -141,14 +141,15 @@ fn a_cluster_name_is_one_short_word() {
 
 #[test]
 fn times_past_the_end_of_time_are_refused() {
-    let last = END_OF_TIME_MS - 1;
+    let last = Timestamp::LAST_VALID;
     for good in [
         format!("hello 1 c 1a2b3c4d {last:012x} 3 00d5a6a1b2c3d4e5\n"),
         format!("del {last:012x}ffff-ffffffff 0\n\n"),
         format!("recent {last:012x}ffff-ffffffff 0\n\n"),
     ] {
         assert!(read(good.as_bytes()).is_ok(), "{good:?}");
-        let past = good.replace(&format!("{last:012x}"), &format!("{END_OF_TIME_MS:012x}"));
+        let past =
+            good.replace(&format!("{last:012x}"), &format!("{:012x}", Timestamp::END_OF_TIME));
         assert_refused(past);
     }
 }

@@ -5,7 +5,7 @@
 
 use super::messages;
 use crate::simulator::addresses::to_address;
-use crate::support::{WALL_MS, store, value, values};
+use crate::support::{NOW, WALL, store, value, values};
 use gossip_sidecar::internals::core::exchange::{
     FULL_PIECE_BYTES,
     PushAgreement::{self, Agreed, Declined},
@@ -40,7 +40,7 @@ impl Sender {
     }
 
     fn put(&mut self, key: &str, bytes: usize) {
-        let _ = self.store.put(key, vec![b'x'; bytes], None, WALL_MS);
+        let _ = self.store.put(key, vec![b'x'; bytes], None, WALL);
     }
 
     fn peers_to_push_to(&mut self) -> Vec<SocketAddr> {
@@ -117,7 +117,7 @@ fn writes_that_pile_up_travel_together_with_the_last_value_of_each_key() {
     for key in ["a", "b", "a", "c"] {
         sender.put(key, 1);
     }
-    assert!(sender.store.delete("b", WALL_MS).is_some());
+    assert!(sender.store.delete("b", WALL).is_some());
 
     assert_eq!(sender.batch(LEAF), ["a", "c", "b"]);
 }
@@ -143,7 +143,7 @@ fn a_long_burst_is_cut_into_batches_that_even_a_leaf_answers() {
 fn a_record_is_passed_on_to_the_levels_up_to_its_height_and_no_other() {
     for (height, peers) in [(0, &[][..]), (1, &[LEAF]), (3, &[LEAF]), (4, &[FORWARDER, LEAF])] {
         let mut sender = Sender::new();
-        let _ = sender.store.merge(value("a", Version::new(WALL_MS, 0, 7), b""), WALL_MS);
+        let _ = sender.store.merge(value("a", Version::new(NOW, 0, 7), b""), WALL);
         sender.store.recent_updates.queue_latest_for_push(height);
 
         assert_eq!(sender.peers_to_push_to(), peers, "height {height}");
@@ -168,10 +168,10 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
 #[test]
 fn a_tombstone_that_a_fast_clock_may_have_made_goes_by_exchange_with_the_watermarks() {
     let mut sender = Sender::new();
-    sender.store.proof.watermarks.raise(WALL_MS + 60_000);
+    sender.store.proof.watermarks.raise(NOW + 60_000);
     for (key, ttl_ms) in [("covered", 60_000), ("later", 60_001)] {
-        let _ = sender.store.put(key, Vec::new(), Some(ttl_ms), WALL_MS);
-        assert!(sender.store.delete(key, WALL_MS).is_some());
+        let _ = sender.store.put(key, Vec::new(), Some(ttl_ms), WALL);
+        assert!(sender.store.delete(key, WALL).is_some());
     }
 
     assert_eq!(sender.batch(LEAF), ["later"]);
@@ -196,7 +196,7 @@ fn a_peer_that_falls_off_the_list_is_repaired_and_the_others_do_not_notice() {
 fn any_number_of_records_that_need_not_be_passed_on_causes_no_repair() {
     let mut sender = Sender::new();
     for record in values("key", 5_000) {
-        let _ = sender.store.merge(record, WALL_MS);
+        let _ = sender.store.merge(record, WALL);
     }
 
     assert!(sender.newly_unserved().is_empty());

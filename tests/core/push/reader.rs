@@ -1,13 +1,13 @@
 //! What the receiver of pushes does with them.
 
-use crate::support::{FRESH, WALL_MS, member, store, store_with, tombstone, value};
+use crate::support::{FRESH, NOW, WALL, member, store, store_with, tombstone, value};
 use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
 use gossip_sidecar::internals::core::push::PushReader;
 use gossip_sidecar::internals::core::store::{Entry, Limits, Store, Version};
 use gossip_sidecar::internals::core::wire::{Extension, Message, Refusal};
 
 fn version(ms_ago: u64) -> Version {
-    Version::new(WALL_MS - ms_ago, 0, 7)
+    Version::new(NOW - ms_ago, 0, 7)
 }
 
 fn record(key: &str) -> Entry {
@@ -29,7 +29,7 @@ fn read(
     let mut summary = Summary::default();
 
     let receive =
-        |message| reader.receive(store, params, message, FRESH, WALL_MS, &mut summary).transpose();
+        |message| reader.receive(store, params, message, FRESH, WALL, &mut summary).transpose();
     let answers = messages.into_iter().filter_map(receive).collect();
     (answers, summary)
 }
@@ -47,7 +47,7 @@ fn a_bare_record_is_merged_and_timed_and_neither_answered_nor_passed_on() {
     assert_eq!(answers, Ok(Vec::new()));
     assert_eq!(summary.counted.taken, 1);
     assert_ne!(summary.counted.delays, Summary::default().counted.delays);
-    assert_eq!(store.get("a", WALL_MS), Some(&b"value"[..]));
+    assert_eq!(store.get("a", WALL), Some(&b"value"[..]));
     assert!(heights(&store).is_empty());
 }
 

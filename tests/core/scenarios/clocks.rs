@@ -15,8 +15,8 @@ const UNTIL_ALONE_US: u64 = 5 * MINUTE_US;
 
 /// How far the cluster time of a node is from its own wall clock, which is right in these tests.
 fn error_ms(simulator: &Simulator, node: usize) -> u64 {
-    let wall_ms = simulator.nodes[node].wall.ms(simulator.now_us());
-    simulator.nodes[node].store.cluster_time_ms(wall_ms).abs_diff(wall_ms)
+    let wall = simulator.nodes[node].wall.coarse_time(simulator.now_us());
+    simulator.nodes[node].store.cluster_time(wall).ms_apart_from(wall.uncorrected())
 }
 
 #[test]
@@ -126,10 +126,10 @@ fn with_an_hour_to_live(interval_ms: u64) -> Simulator {
 
 fn assert_all_live(simulator: &Simulator) {
     for node in simulator.live() {
-        let wall_ms = simulator.nodes[node].wall.ms(simulator.now_us());
+        let wall = simulator.nodes[node].wall.coarse_time(simulator.now_us());
         let store = &simulator.nodes[node].store;
         assert_eq!(store.live(), 100, "node {node}");
-        assert!(store.get("key 7", wall_ms).is_some(), "node {node}");
+        assert!(store.get("key 7", wall).is_some(), "node {node}");
     }
 }
 
@@ -192,8 +192,8 @@ fn hours(ms: i64) -> i64 {
 /// The steps that a node has yet to log: by how many hours its wall clock and its cluster time have
 /// jumped, and how many values have expired.
 fn take_steps(simulator: &mut Simulator, node: usize) -> Vec<(i64, i64, usize)> {
-    let wall_ms = simulator.wall_ms(node);
-    let steps = simulator.nodes[node].store.peer_clocks.take_steps(wall_ms).into_iter();
+    let wall = simulator.wall(node);
+    let steps = simulator.nodes[node].store.peer_clocks.take_steps(wall).into_iter();
     steps.map(|it| (hours(it.wall_forward_ms), hours(it.cluster_forward_ms), it.expired)).collect()
 }
 

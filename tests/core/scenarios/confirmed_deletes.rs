@@ -7,7 +7,7 @@ use crate::support::seeds;
 use fastrand::Rng;
 use gossip_sidecar::internals::core::gossip::ReplicaCount::{All, AtLeast, Ready};
 use gossip_sidecar::internals::core::gossip::{Deletion, Members};
-use gossip_sidecar::internals::core::store::{Limits, Store, UNOBSERVED};
+use gossip_sidecar::internals::core::store::{Limits, Store, UNOBSERVED, WallTime};
 
 const KEY: &str = "login";
 
@@ -191,14 +191,14 @@ fn of_several_keys_each_is_deleted_only_once() {
     let mut deletion = Deletion::new(&keys, AtLeast(1), &members, true);
 
     for key in ["present", "present", "late"] {
-        let _ = store.put(key, Vec::new(), None, 1);
+        let _ = store.put(key, Vec::new(), None, WallTime::from_unix_ms(1));
         assert_eq!(
-            deletion.advance(&keys, &mut store, &members, 1.into(), 0, UNOBSERVED),
+            deletion.advance(&keys, &mut store, &members, WallTime::from_unix_ms(1), 0, UNOBSERVED),
             Ok(false)
         );
     }
     assert_eq!((deletion.deleted(), deletion.missing()), (2, 0));
-    assert!(store.has_stored_value("present", 1));
+    assert!(store.has_stored_value("present", WallTime::from_unix_ms(1)));
 }
 
 /// The peers confirm all that the full node has, while it refuses the key.

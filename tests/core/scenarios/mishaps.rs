@@ -212,9 +212,9 @@ fn flags_from_the_future(seed: u64) -> Tally {
         let flag = FLAGS[group.draw.usize(..FLAGS.len())];
         group.put(1, flag, &[step], None);
 
-        let wall_ms = group.simulator.nodes[1].wall.ms(group.simulator.now_us());
+        let wall = group.simulator.nodes[1].wall.coarse_time(group.simulator.now_us());
         let store = &mut group.simulator.nodes[1].store;
-        let digest = store.indexed().digest("flags/", wall_ms);
+        let digest = store.indexed().digest("flags/", wall);
         assert_eq!(steps_by_digest.insert(digest.xor, step), None, "an old ETag at step {step}");
 
         let [one, other] = FLAGS.map(|flag| store.entry(flag).map(|entry| entry.version));

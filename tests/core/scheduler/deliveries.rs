@@ -6,7 +6,7 @@
 
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_number};
-use crate::support::{WALL_MS, store};
+use crate::support::{WALL, store};
 use gossip_sidecar::internals::core::exchange::{Claimed, ExchangeKind, PushAgreement, Summary};
 use gossip_sidecar::internals::core::gossip::{Action, Event, Outcome, SyncDemand};
 use gossip_sidecar::internals::core::push::Batch;
@@ -46,7 +46,7 @@ impl Writer {
     }
 
     fn write(&mut self) {
-        let _ = self.store.put("key", Vec::new(), None, WALL_MS);
+        let _ = self.store.put("key", Vec::new(), None, WALL);
     }
 
     /// Sends pushes on the links that exist, and asks the scheduler what to do.

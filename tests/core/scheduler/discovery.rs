@@ -11,7 +11,7 @@ use gossip_sidecar::internals::core::gossip::{
     ReadyTimeout, ReplicaAcks,
     Resolution::{self, Complete, Foreign, NoRecords, Truncated, Unconfirmed, Unknown},
 };
-use gossip_sidecar::internals::core::store::{Limits, Store};
+use gossip_sidecar::internals::core::store::{Limits, Store, WallTime};
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
 
@@ -59,7 +59,7 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         assert_eq!(ReplicaAcks::of(&members, 1).suffice(All, 0), is_alone, "{answers:?}");
 
         let mut store = Store::new(1, 1, Limits { max_store_bytes: 4096, tombstone_ttl_ms: 1_000 });
-        let _ = store.put("key", [1].into(), None, 1_000);
+        let _ = store.put("key", [1].into(), None, WallTime::from_unix_ms(1_000));
         let mut state = new_state(1_000);
         state.members = members;
         let drain = Drain::begin(&mut store, &mut state, 0, 60_000);

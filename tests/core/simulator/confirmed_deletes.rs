@@ -38,7 +38,7 @@ impl Simulator {
     /// request goes on as the simulator runs, and its end is counted in
     /// [`Counters`](super::Counters).
     pub fn delete_with_replicas(&mut self, node: usize, key: &str, replicas: ReplicaCount) {
-        let has_key = self.nodes[node].store.has_stored_value(key, self.wall_ms(node));
+        let has_key = self.nodes[node].store.has_stored_value(key, self.wall(node));
         if !has_key && self.may_lack_keys(node) {
             self.counters.deletes_unconfirmed += 1;
             return;
@@ -93,8 +93,8 @@ impl Simulator {
         let process = &mut self.nodes[node];
         let revision_before = process.store.revision();
         let ephemeral = process.store.entry(&key).filter(|entry| entry.is_ephemeral());
-        let ephemeral_until_ms = ephemeral.and_then(Entry::value_expires_ms);
-        let had_value = process.store.has_stored_value(&key, wall.ms);
+        let ephemeral_until = ephemeral.and_then(Entry::value_expiry);
+        let had_value = process.store.has_stored_value(&key, wall);
 
         let step = request.deletion.advance(
             slice::from_ref(&key),
@@ -121,7 +121,7 @@ impl Simulator {
 
         if let Some(version) = tombstone {
             self.counters.deletes_of_late_keys += u64::from(!had_key);
-            self.record_deletion(node, &key, version, ephemeral_until_ms);
+            self.record_deletion(node, &key, version, ephemeral_until);
         }
         match confirmed {
             Some(request) => self.check_delete_wins(node, &request),
@@ -161,8 +161,8 @@ impl Simulator {
     /// process, or at any node that it has reached.
     fn survives(&self, key: &str, value: &ValueAtNode) -> bool {
         let ValueAtNode { node, incarnation, version } = *value;
-        let now_ms = self.true_time_ms();
-        let has_ended = |entry: &Entry| !entry.has_value(now_ms);
+        let now = self.true_time();
+        let has_ended = |entry: &Entry| !entry.has_value(now);
 
         // A node that returns from an isolation drops a value whose tombstone is gone only in a
         // call of its own.

@@ -2,8 +2,10 @@
 
 use super::Simulator;
 use super::node::Held;
-use super::oracle::end_of_life_ms;
-use gossip_sidecar::internals::core::store::{EPHEMERAL_GRACE_MS, Entry, SHARDS, Version};
+use super::oracle::end_of_life;
+use gossip_sidecar::internals::core::store::{
+    EPHEMERAL_GRACE_MS, Entry, SHARDS, Timestamp, Version,
+};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A clock or an expiry that is further than this from the true time is *absurd*.
@@ -15,7 +17,7 @@ pub type Visible = BTreeMap<String, Vec<u8>>;
 impl Simulator {
     pub fn visible(&self, node: usize) -> Visible {
         let store = &self.nodes[node].store;
-        let read = |key: &str| Some((key.to_owned(), store.get(key, self.wall_ms(node))?.to_vec()));
+        let read = |key: &str| Some((key.to_owned(), store.get(key, self.wall(node))?.to_vec()));
         (0..SHARDS)
             .flat_map(|shard| store.entries(shard))
             .filter_map(|entry| read(entry.key()))
@@ -78,8 +80,8 @@ impl Simulator {
 
             for node in self.live().filter(|&node| copy_at(node).is_none()) {
                 let is_due_here = |entry: &Entry| {
-                    let end_ms = end_of_life_ms(entry).unwrap_or(version.ms());
-                    entry.is_ephemeral() && end_ms + EPHEMERAL_GRACE_MS <= self.cluster_ms(node)
+                    let end = end_of_life(entry).unwrap_or(version.timestamp());
+                    entry.is_ephemeral() && end + EPHEMERAL_GRACE_MS <= self.cluster_time(node)
                 };
                 let is_excused = self.live().filter_map(copy_at).any(is_due_here);
                 assert!(is_excused, "the nodes do not converge: node {node} lacks {key} {version}");
@@ -114,39 +116,40 @@ impl Simulator {
         assert_eq!(process.held.get(key), Some(&held), "node {node}, {key}");
 
         // An expired value is not returned, whether or not it is a tombstone already.
-        let has_expired = entry.value_expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
+        let has_expired =
+            entry.value_expiry().is_some_and(|expiry| expiry <= self.cluster_time(node));
         let visible = if has_expired { None } else { entry.value() };
-        assert_eq!(process.store.get(key, self.wall_ms(node)), visible, "node {node}, {key}");
+        assert_eq!(process.store.get(key, self.wall(node)), visible, "node {node}, {key}");
     }
 
     /// Asserts that the cluster time of each running node is at most this far from the true time.
     pub fn check_times(&self, most_ms: u64) {
-        let true_ms = self.true_time_ms();
+        let true_time = self.true_time();
         for node in self.live().filter(|&node| self.nodes[node].frozen_until_us < self.now_us) {
-            let cluster_ms = self.cluster_ms(node);
+            let cluster_time = self.cluster_time(node);
             assert!(
-                cluster_ms.abs_diff(true_ms) <= most_ms,
-                "node {node} is at {cluster_ms} ms, and the world at {true_ms} ms"
+                cluster_time.ms_apart_from(true_time) <= most_ms,
+                "node {node} is at {cluster_time:?}, and the world at {true_time:?}"
             );
         }
     }
 
     /// Sets all clocks so far ahead that every TTL is over.
     pub fn expire_all(&mut self) {
-        let true_ms = self.true_time_ms();
-        let is_plausible = |ms: &u64| ms.abs_diff(true_ms) <= PLAUSIBLE_MS;
+        let true_time = self.true_time();
+        let is_plausible = |time: &Timestamp| time.ms_apart_from(true_time) <= PLAUSIBLE_MS;
 
         // A grace period may count from the version instead of the expiry: see `may_vanish`.
-        let ends_ms = self
+        let ends = self
             .oracle
             .all_writes()
-            .filter_map(|entry| Some([entry.value_expires_ms()?, entry.version.ms()]))
+            .filter_map(|entry| Some([entry.value_expiry()?, entry.version.timestamp()]))
             .flatten();
-        let clocks_ms = self.live().map(|node| self.wall_ms(node));
-        let Some(last_end_ms) = ends_ms.filter(is_plausible).max() else { return };
-        let Some(slowest_clock_ms) = clocks_ms.filter(is_plausible).min() else { return };
+        let clocks = self.live().map(|node| self.wall(node).uncorrected());
+        let Some(last_end) = ends.filter(is_plausible).max() else { return };
+        let Some(slowest_clock) = clocks.filter(is_plausible).min() else { return };
 
-        let jump_ms = (last_end_ms + 1).saturating_sub(slowest_clock_ms) as i64;
+        let jump_ms = (last_end + 1).ms_since(slowest_clock) as i64;
         for process in &mut self.nodes {
             process.wall.ahead_ms += jump_ms;
         }
@@ -157,13 +160,13 @@ impl Simulator {
     pub fn unsettled(&self) -> BTreeSet<String> {
         let maps: Vec<Visible> = self.live().map(|node| self.visible(node)).collect();
         let differs = |key: &str| maps.iter().any(|map| map.get(key) != maps[0].get(key));
-        let latest_plausible_ms = self.true_time_ms() + PLAUSIBLE_MS;
+        let latest_plausible = self.true_time() + PLAUSIBLE_MS;
 
         let mut unsettled = BTreeSet::new();
         for process in self.live().map(|node| &self.nodes[node]) {
             for key in process.held.keys() {
-                let expires_ms = process.store.entry(key).and_then(Entry::value_expires_ms);
-                if differs(key) || expires_ms.is_some_and(|ms| ms <= latest_plausible_ms) {
+                let expires_at = process.store.entry(key).and_then(Entry::value_expiry);
+                if differs(key) || expires_at.is_some_and(|expiry| expiry <= latest_plausible) {
                     unsettled.insert(key.clone());
                 }
             }

@@ -207,7 +207,7 @@ impl Simulator {
 
     pub fn freeze_clock(&mut self, node: usize) {
         self.counters.clock_freezes += 1;
-        self.nodes[node].wall.frozen_ms = Some(self.wall_ms(node));
+        self.nodes[node].wall.frozen_ms = Some(self.wall(node).unix_ms());
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::subscriber::Subscriber;
 use super::{Event, Simulator};
+use gossip_sidecar::internals::core::store::WallTime;
 use std::collections::BTreeMap;
 
 /// The longest time between two steps of a client.
@@ -102,13 +103,13 @@ impl Simulator {
     /// that it has what its node has.
     fn step_follower(&mut self, index: usize, transport: Transport) -> bool {
         let node = self.followers[index].node;
-        let wall_ms = self.note_time(node).ms;
-        self.purge_all_expired(node, wall_ms);
+        let wall = self.note_time(node);
+        self.purge_all_expired(node, wall);
 
         let is_cut = transport == Transport::IsCut;
         let has_sent_all = self.followers[index].client.step(
             &mut self.nodes[node].store,
-            wall_ms,
+            wall,
             is_cut,
             &mut self.followers_rng,
             &mut self.counters.feeds,
@@ -126,9 +127,9 @@ impl Simulator {
     }
 
     /// Purges all that has expired, as the daemon does before it wakes a feed.
-    fn purge_all_expired(&mut self, node: usize, wall_ms: u64) {
+    fn purge_all_expired(&mut self, node: usize, wall: WallTime) {
         loop {
-            let purged = self.nodes[node].store.purge_expired(wall_ms);
+            let purged = self.nodes[node].store.purge_expired(wall);
             if purged == 0 {
                 return;
             }
@@ -144,7 +145,7 @@ impl Simulator {
             // A node that still waits for its peers' clocks hides an expired value from reads at
             // once, but reports the expiry in its feeds only later.
             let value = if self.has_heard_clocks(node) {
-                process.store.get(key, self.wall_ms(node))
+                process.store.get(key, self.wall(node))
             } else {
                 process.store.entry(key).and_then(|entry| entry.value())
             };

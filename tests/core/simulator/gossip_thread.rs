@@ -136,10 +136,10 @@ impl Simulator {
     }
 
     fn purge_what_is_due(&mut self, node: usize) {
-        let wall_ms = self.note_time(node).ms;
+        let wall = self.note_time(node);
         let process = &mut self.nodes[node];
 
-        let purged = process.state.purge_store(&mut process.store, wall_ms);
+        let purged = process.state.purge_store(&mut process.store, wall);
 
         // A node that has forgotten its peers' clocks waits for clocks as a new node does.
         if process.store.peer_clocks.furthest().is_none() {
@@ -153,10 +153,10 @@ impl Simulator {
     /// Schedules the next run: when the loop or an expiry needs it.
     fn sleep(&mut self, node: usize, wake_at_ms: u64) {
         let uptime_ms = self.uptime_ms(node);
-        let wall_ms = self.wall_ms(node);
+        let wall = self.wall(node);
         let process = &mut self.nodes[node];
 
-        let expiry_in_ms = process.store.next_expiry_in_ms(wall_ms).unwrap_or(u64::MAX);
+        let expiry_in_ms = process.store.next_expiry_in_ms(wall).unwrap_or(u64::MAX);
         let sleep_ms = (wake_at_ms - uptime_ms).min(expiry_in_ms).max(1);
         let wake_at_us = process.started_us + (uptime_ms + sleep_ms) * 1000;
 

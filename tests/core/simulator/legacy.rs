@@ -47,7 +47,7 @@ impl Simulator {
 
 pub(super) fn without_attributes(entry: &Entry) -> Entry {
     match entry.value() {
-        Some(value) => Entry::new(entry.key(), entry.version, value, entry.value_expires_ms()),
+        Some(value) => Entry::new(entry.key(), entry.version, value, entry.value_expiry()),
         None => Entry::tombstone(entry.key(), entry.version),
     }
 }

@@ -221,11 +221,11 @@ impl Simulator {
         let mut input = &parcel.bytes[..];
         while let Ok(message) = Message::read(&mut input) {
             has_to_pass_on |= reader.is_passing_on();
-            let wall_ms = self.note_time(node).ms;
+            let wall = self.note_time(node);
             let arrival = self.before_merge(node, &message, &summary);
             let store = &mut self.nodes[node].store;
             let answer =
-                reader.receive(store, &params, message, Fresh::IN_A_TEST, wall_ms, &mut summary);
+                reader.receive(store, &params, message, Fresh::IN_A_TEST, wall, &mut summary);
             self.check_merge(node, arrival, &summary);
 
             match answer {

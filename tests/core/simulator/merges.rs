@@ -4,7 +4,7 @@
 use super::Simulator;
 use super::legacy::without_attributes;
 use gossip_sidecar::internals::core::exchange::Summary;
-use gossip_sidecar::internals::core::store::{Entry, SHARDS, Version};
+use gossip_sidecar::internals::core::store::{Entry, SHARDS, Timestamp, Version};
 use gossip_sidecar::internals::core::wire::Message;
 
 /// A record that is about to be merged, and the state before the merge.
@@ -48,7 +48,7 @@ impl Simulator {
     /// The tombstone that stands for an expired value at a node that knows too few clocks.
     fn expire_revocably(&mut self, node: usize, record: &Entry) -> Option<Entry> {
         let clocks = &self.nodes[node].store.peer_clocks;
-        let has_expired = record.value_expires_ms()? <= clocks.purge_horizon_ms(self.wall_ms(node));
+        let has_expired = record.value_expiry()? <= clocks.purge_horizon(self.wall(node));
         (has_expired && clocks.may_be_fast())
             .then(|| self.oracle.record_revocable_expiry(record.key(), record.version))
     }
@@ -92,7 +92,8 @@ impl Simulator {
         let received = without_attributes(record);
         let stored = self.nodes[node].store.entry(key).map(without_attributes);
 
-        let has_expired = received.value_expires_ms().is_some_and(|ms| ms <= self.cluster_ms(node));
+        let has_expired =
+            received.value_expiry().is_some_and(|expiry| expiry <= self.cluster_time(node));
         let waits_for_clocks = !self.has_heard_clocks(node) && stored.as_ref() == Some(&received);
         if !has_expired || waits_for_clocks {
             assert_eq!(stored, Some(received), "node {node}");
@@ -109,16 +110,17 @@ impl Simulator {
     fn check_outdated(&mut self, node: usize, record: &Entry) {
         let key = record.key();
         let version = record.version;
-        let now_ms = self.cluster_ms(node);
-        let is_dead = match record.value_expires_ms() {
-            Some(expires_ms) => expires_ms <= now_ms,
+        let now = self.cluster_time(node);
+        let is_dead = match record.value_expiry() {
+            Some(expires_at) => expires_at <= now,
             None => record.is_tombstone(),
         };
 
-        let is_ttl_over = version.ms() + self.binding_ttl_ms(node) <= now_ms;
+        let is_ttl_over = version.timestamp() + self.binding_ttl_ms(node) <= now;
         // A node that is short of room may purge an ephemeral entry within its grace period.
-        let grace_clock_ms = if self.nodes[node].can_run_out_of_room() { u64::MAX } else { now_ms };
-        let is_due = is_ttl_over || self.oracle.may_vanish(key, version, grace_clock_ms);
+        let grace_clock =
+            if self.nodes[node].can_run_out_of_room() { Timestamp::INFINITY } else { now };
+        let is_due = is_ttl_over || self.oracle.may_vanish(key, version, grace_clock);
 
         assert!(is_dead && is_due, "node {node} has not taken {key} {version}");
         self.oracle.record_purge(key, version);

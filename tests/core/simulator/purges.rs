@@ -5,7 +5,7 @@
 
 use super::Simulator;
 use super::node::Held;
-use gossip_sidecar::internals::core::store::{Entry, MAX_PURGED_AT_ONCE, Version};
+use gossip_sidecar::internals::core::store::{Entry, MAX_PURGED_AT_ONCE, Timestamp, Version};
 
 impl Simulator {
     /// After a purge of this many entries, asserts that only expired values have become tombstones,
@@ -14,16 +14,16 @@ impl Simulator {
         let may_have_left_some = purged == MAX_PURGED_AT_ONCE || !self.has_heard_clocks(node);
         self.check_expiries(node, may_have_left_some);
 
-        let now_ms = self.cluster_ms(node);
+        let now = self.cluster_time(node);
         for (key, Held { version, .. }) in self.take_missing(node) {
             self.oracle.record_purge(&key, version);
-            if self.oracle.may_vanish(&key, version, now_ms) {
+            if self.oracle.may_vanish(&key, version, now) {
                 self.counters.ephemeral_purged += 1;
                 continue;
             }
 
-            let until_ms = version.ms() + self.binding_ttl_ms(node);
-            assert!(until_ms < now_ms, "node {node}, {key} {version}: purged too early");
+            let until = version.timestamp() + self.binding_ttl_ms(node);
+            assert!(until < now, "node {node}, {key} {version}: purged too early");
             self.check_may_purge(node, &key);
             self.counters.tombstones_purged += 1;
             if self.settings.deletes_stay {
@@ -35,12 +35,12 @@ impl Simulator {
     /// Asserts that only expired values have become tombstones, and that all of them have, unless
     /// the purge `may_have_left_some`.
     fn check_expiries(&mut self, node: usize, may_have_left_some: bool) {
-        let now_ms = self.cluster_ms(node);
+        let now = self.cluster_time(node);
         let process = &mut self.nodes[node];
         for (key, held) in &mut process.held {
             let version = held.version;
-            let expires_ms = self.oracle.written(key, version).and_then(Entry::value_expires_ms);
-            let has_expired = expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
+            let expires_at = self.oracle.written(key, version).and_then(Entry::value_expiry);
+            let has_expired = expires_at.is_some_and(|expires_at| expires_at <= now);
             let is_value = process.store.entry(key).is_some_and(|entry| !entry.is_tombstone());
 
             if is_value && has_expired {
@@ -78,10 +78,10 @@ impl Simulator {
             return;
         }
 
-        let now_ms = self.cluster_ms(node);
+        let now = self.cluster_time(node);
         for (key, held) in self.take_missing(node) {
-            let is_due = held.version.ms() + self.binding_ttl_ms(node) < now_ms;
-            let is_ephemeral = self.oracle.may_vanish(&key, held.version, u64::MAX);
+            let is_due = held.version.timestamp() + self.binding_ttl_ms(node) < now;
+            let is_ephemeral = self.oracle.may_vanish(&key, held.version, Timestamp::INFINITY);
             let may_go = !held.is_value && (is_due || is_ephemeral);
             assert!(may_go, "node {node} has evicted {key} {held:?}");
             self.oracle.record_purge(&key, held.version);
@@ -91,13 +91,12 @@ impl Simulator {
     /// Asserts that each value which a node has dropped on rejoining after an isolation was deleted
     /// meanwhile, was overwritten by one with a TTL, or has expired by the true time.
     pub(super) fn check_dropped_after_isolation(&mut self, node: usize) {
-        let ends_the_key =
-            |entry: &Entry| entry.is_tombstone() || entry.value_expires_ms().is_some();
+        let ends_the_key = |entry: &Entry| entry.is_tombstone() || entry.value_expiry().is_some();
 
         for (key, Held { version, is_value }) in self.take_missing(node) {
-            let expires_ms = self.oracle.written(&key, version).and_then(Entry::value_expires_ms);
-            let has_expired = expires_ms.is_some_and(|ms| ms <= self.true_time_ms());
-            self.counters.dropped_with_ttl += u64::from(expires_ms.is_some());
+            let expires_at = self.oracle.written(&key, version).and_then(Entry::value_expiry);
+            let has_expired = expires_at.is_some_and(|expiry| expiry <= self.true_time());
+            self.counters.dropped_with_ttl += u64::from(expires_at.is_some());
 
             assert!(
                 !is_value

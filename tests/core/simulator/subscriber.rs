@@ -5,7 +5,7 @@
 
 use fastrand::Rng;
 use gossip_sidecar::internals::api::{Feed, FeedStep, Position};
-use gossip_sidecar::internals::core::store::{Scope, Store};
+use gossip_sidecar::internals::core::store::{Scope, Store, WallTime};
 use std::collections::BTreeMap;
 
 /// By how much the `reset` and `synced` events may exceed the room, in bytes, that a step has.
@@ -64,7 +64,7 @@ impl Subscriber {
     pub fn step(
         &mut self,
         store: &mut Store,
-        wall_ms: u64,
+        wall: WallTime,
         is_cut: bool,
         rng: &mut Rng,
         counts: &mut Feeds,
@@ -73,7 +73,7 @@ impl Subscriber {
         let mut room = rng.usize(100..most_room);
         let mut text = String::new();
         let step = loop {
-            match self.feed.write_next(store, &Default::default(), &mut text, room, wall_ms) {
+            match self.feed.write_next(store, &Default::default(), &mut text, room, wall) {
                 Ok(step) => break step,
                 Err(needed) => {
                     assert!(text.is_empty() && needed.bytes > room);

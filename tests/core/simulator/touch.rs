@@ -83,8 +83,9 @@ impl Simulator {
     /// lacks room.
     pub(super) fn check_may_purge(&self, node: usize, key: &str) {
         let touch = &self.nodes[node].life.touch;
-        let is_alone =
-            touch.others_known_ms.is_none_or(|ms| ms + ALONE_AFTER_MS <= self.uptime_ms(node));
+        let is_alone = touch
+            .others_known_ms
+            .is_none_or(|expiry| expiry + ALONE_AFTER_MS <= self.uptime_ms(node));
 
         assert!(
             is_alone

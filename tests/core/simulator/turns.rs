@@ -193,19 +193,18 @@ impl Simulator {
         exchange: &mut Exchange,
         message: Message,
     ) -> Result<Next, Refusal> {
-        let wall_ms = self.note_time(node).ms;
+        let wall = self.note_time(node);
         let is_hello = matches!(message, Message::Hello(_));
         let arrival = self.before_merge(node, &message, &exchange.summary());
 
         let purged_before = exchange.summary().counted.purged;
         // `put_off_if_frozen` has turned away what waited during a freeze.
-        let next =
-            exchange.receive(&mut self.nodes[node].store, message, Fresh::IN_A_TEST, wall_ms);
+        let next = exchange.receive(&mut self.nodes[node].store, message, Fresh::IN_A_TEST, wall);
         self.note_purged(node, exchange.summary().counted.purged - purged_before);
 
         // A node that has called itself refuses the hello, and then no exchange begins.
         if is_hello && next.is_ok() {
-            self.note_exchange_begins(node, wall_ms);
+            self.note_exchange_begins(node, wall);
         }
         self.check_merge(node, arrival, &exchange.summary());
         next

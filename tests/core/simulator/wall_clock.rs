@@ -26,9 +26,15 @@ impl Wall {
         (BEGIN_MS + now_us / 1000).saturating_add_signed(self.ahead_ms + drift_ms)
     }
 
-    /// The Unix time that the clock shows, to the microsecond.
+    /// The time that the clock shows, to the millisecond.
+    pub fn coarse_time(&self, now_us: u64) -> WallTime {
+        WallTime::from_unix_ms(self.ms(now_us))
+    }
+
+    /// The time that the clock shows, to the microsecond.
     pub fn time(&self, now_us: u64) -> WallTime {
         let fraction_us = if self.frozen_ms.is_some() { 0 } else { now_us % 1000 };
-        (Duration::from_millis(self.ms(now_us)) + Duration::from_micros(fraction_us)).into()
+        let whole_ms = Duration::from_millis(self.ms(now_us));
+        WallTime::from_unix_time(whole_ms + Duration::from_micros(fraction_us))
     }
 }

@@ -1,7 +1,7 @@
 //! The buckets of the hash trie: that their digests and items match the entries in them.
 
 use super::{TTL_MS, bytes};
-use crate::support::{WALL_MS, contents, fixed_seed, store_with, value};
+use crate::support::{NOW, WALL, contents, fixed_seed, store_with, value};
 use gossip_sidecar::internals::core::store::{
     Bucket, Digest, Entry, FAN_OUT, Limits, SHARD_DEPTH, SHARDS, Store, Version, shard_of,
     shards_of,
@@ -25,7 +25,7 @@ fn the_seed_of_the_hash_maps_has_no_visible_effect() {
     let [one, other] = [7, 8].map(|seed| {
         let mut store = Store::new(1, seed, limits);
         for index in 0..500 {
-            let _ = store.put(&format!("key-{index}"), bytes("v"), None, WALL_MS);
+            let _ = store.put(&format!("key-{index}"), bytes("v"), None, WALL);
         }
         store
     });
@@ -44,7 +44,7 @@ proptest! {
     fn the_digest_of_each_bucket_matches_its_items(writes in vec((any::<u16>(), 0..9u64), 0..60)) {
         let records: Vec<Entry> = writes
             .iter()
-            .map(|(key, ms)| value(&key.to_string(), Version::new(WALL_MS + ms, 0, 9), b"v"))
+            .map(|(key, ms)| value(&key.to_string(), Version::new(NOW + *ms, 0, 9), b"v"))
             .collect();
         let store = store_with(1, &records);
 

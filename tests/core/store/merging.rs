@@ -1,7 +1,7 @@
 //! Merging records from other nodes: the outcome depends neither on their order nor on repeats.
 
 use super::any_record;
-use crate::support::{Contents, WALL_MS, contents, fixed_seed, freshest, store, store_with};
+use crate::support::{Contents, NOW, WALL, contents, fixed_seed, freshest, store, store_with};
 use gossip_sidecar::internals::core::store::{Entry, Version};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -39,7 +39,7 @@ proptest! {
         let mut left = store_with(3, left);
         let right = store_with(4, right);
         for entry in contents(&right).into_values() {
-            let _ = left.merge(entry, WALL_MS);
+            let _ = left.merge(entry, WALL);
         }
         prop_assert_eq!(&contents(&left), &expected);
         prop_assert_eq!(left.root(), in_order.root());
@@ -48,8 +48,8 @@ proptest! {
 
 #[test]
 fn an_ephemeral_record_that_replaces_a_lasting_value_loses_its_flag() {
-    let lasting = Entry::new("key", Version::new(WALL_MS, 0, 2), b"old", None);
-    let brief = Entry::new("key", Version::new(WALL_MS, 1, 3), b"new", Some(WALL_MS + 1_000));
+    let lasting = Entry::new("key", Version::new(NOW, 0, 2), b"old", None);
+    let brief = Entry::new("key", Version::new(NOW, 1, 3), b"new", Some(NOW + 1_000));
     let records = [lasting, brief.with_ephemeral(true)];
     let is_ephemeral = |records| store_with(1, records).entry("key").unwrap().is_ephemeral();
 
@@ -59,17 +59,17 @@ fn an_ephemeral_record_that_replaces_a_lasting_value_loses_its_flag() {
 
 #[test]
 fn a_record_from_the_future_that_arrives_again_does_not_make_a_version_repeat() {
-    let later_ms = WALL_MS + 3_600_000;
-    let future = Entry::new("key", Version::new(later_ms, 0, 2), b"old", Some(WALL_MS + 1_000));
+    let later = NOW + 3_600_000;
+    let future = Entry::new("key", Version::new(later, 0, 2), b"old", Some(NOW + 1_000));
     let mut store = store(1);
 
     let [first, second] = [b"one", b"two"].map(|value| {
-        let _ = store.merge(future.clone().with_ephemeral(true), WALL_MS);
-        let _ = store.put("key", value.to_vec(), Some(2_000), WALL_MS);
+        let _ = store.merge(future.clone().with_ephemeral(true), WALL);
+        let _ = store.put("key", value.to_vec(), Some(2_000), WALL);
         let version = store.entry("key").unwrap().version;
 
         // The time jumps ahead for a moment, so that the value expires.
-        assert!(store.purge_expired(WALL_MS + 60_000) > 0);
+        assert!(store.purge_expired(WALL + 60_000) > 0);
         version
     });
     assert!(first < second);

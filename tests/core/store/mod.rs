@@ -9,9 +9,9 @@ mod buckets;
 mod model;
 mod sorted_index;
 
-use crate::support::{Contents, WALL_MS, contents, tombstone, value};
+use crate::support::{Contents, NOW, contents, tombstone, value};
 use gossip_sidecar::internals::core::store::{
-    Digest, Entry, Item, KnownToHave, Limits, RECENT_FOR_MS, Store, Version,
+    Digest, Entry, Item, KnownToHave, Limits, RECENT_FOR_MS, Store, Version, WallTime,
 };
 use proptest::prelude::*;
 
@@ -42,8 +42,8 @@ struct VisibleState {
     recent_updates: Vec<Item>,
 }
 
-fn visible_state(store: &Store, wall_ms: u64) -> VisibleState {
-    let updates = store.recent_updates.for_hello(KnownToHave::default(), wall_ms, RECENT_FOR_MS);
+fn visible_state(store: &Store, wall: WallTime) -> VisibleState {
+    let updates = store.recent_updates.for_hello(KnownToHave::default(), wall, RECENT_FOR_MS);
     let items = updates.iter().map(|update| Item { hash: update.hash, version: update.version });
     VisibleState {
         contents: contents(store),
@@ -60,12 +60,12 @@ fn visible_state(store: &Store, wall_ms: u64) -> VisibleState {
 fn any_record() -> impl Strategy<Value = Entry> {
     (0..6u8, 0..8u64, 0..3u16, 1..4u32).prop_map(|(key, ms, fraction, node)| {
         let key = format!("key-{key}");
-        let version = Version::new(WALL_MS + ms, fraction, node);
-        let expires_ms = WALL_MS + 1_000 * (1 + ms);
+        let version = Version::new(NOW + ms, fraction, node);
+        let expires_at = NOW + 1_000 * (1 + ms);
 
         match (ms + u64::from(fraction)) % 3 {
             0 => tombstone(&key, version),
-            1 if node == 2 => Entry::new(&key, version, *b"short", Some(expires_ms)),
+            1 if node == 2 => Entry::new(&key, version, *b"short", Some(expires_at)),
             _ => value(&key, version, format!("{version:?}{key}").as_bytes()),
         }
     })

@@ -1,10 +1,10 @@
 //! Applies random operations to the store and to a naive model of it, which must agree after each.
 
 use super::{TTL_MS, any_record, store_with_quota};
-use crate::support::{Contents, WALL_MS, assert_consistent, contents, expected_cost, fixed_seed};
+use crate::support::{Contents, WALL, assert_consistent, contents, expected_cost, fixed_seed};
 use gossip_sidecar::internals::core::store::{
     Clock, EPHEMERAL_GRACE_MS, Entry, KnownToHave, MAX_RECENT_UPDATES, Merged, Put, RECENT_FOR_MS,
-    REWRITE_SLACK_MS, Store, Version,
+    REWRITE_SLACK_MS, Store, Timestamp, Version, WallTime,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -53,15 +53,15 @@ fn any_operation() -> impl Strategy<Value = Operation> {
 
 /// Applies an operation, and asserts that the store and the model give the same result.
 fn apply_to_both(operation: Operation, store: &mut Store, model: &mut Model) {
-    let wall_ms = model.wall_ms;
+    let wall = model.wall;
     match operation {
         Operation::Put { key, value, ttl_ms } => {
-            let put = store.put(&key, value.clone(), ttl_ms, wall_ms);
+            let put = store.put(&key, value.clone(), ttl_ms, wall);
             assert_eq!(put, model.put(&key, &value, ttl_ms));
         }
-        Operation::Delete(key) => assert_eq!(store.delete(&key, wall_ms), model.delete(&key)),
+        Operation::Delete(key) => assert_eq!(store.delete(&key, wall), model.delete(&key)),
         Operation::Merge(record) => {
-            assert_eq!(store.merge(record.clone(), wall_ms), model.merge(record));
+            assert_eq!(store.merge(record.clone(), wall), model.merge(record));
         }
         Operation::Purge(key) => {
             store.purge(&key);
@@ -70,21 +70,20 @@ fn apply_to_both(operation: Operation, store: &mut Store, model: &mut Model) {
         Operation::PurgeExpired => {
             // The model has no peers that tombstones would wait for.
             store.expiry.note_alone();
-            assert_eq!(store.purge_expired(wall_ms), model.purge_expired());
+            assert_eq!(store.purge_expired(wall), model.purge_expired());
         }
-        Operation::Wait { ms } => model.wall_ms += ms,
+        Operation::Wait { ms } => model.wall = model.wall + ms,
     }
 }
 
 fn assert_same_state(store: &Store, model: &Model) {
     assert_eq!(contents(store), model.entries);
     for key in model.entries.keys() {
-        assert_eq!(store.get(key, model.wall_ms), model.get(key));
+        assert_eq!(store.get(key, model.wall), model.get(key));
     }
 
     assert_consistent(store);
-    let updates =
-        store.recent_updates.for_hello(KnownToHave::default(), model.wall_ms, RECENT_FOR_MS);
+    let updates = store.recent_updates.for_hello(KnownToHave::default(), model.wall, RECENT_FOR_MS);
     assert!(updates.len() <= MAX_RECENT_UPDATES);
 }
 
@@ -95,19 +94,24 @@ struct Model {
     quota: u64,
     /// The keys whose entries have a TTL, or are tombstones that have replaced such an entry.
     had_ttl: BTreeSet<String>,
-    wall_ms: u64,
-    last_purge_ms: u64,
+    wall: WallTime,
+    last_purge: Timestamp,
 }
 
 impl Model {
+    /// The model has no peers, so its own clock gives the cluster time.
+    fn now(&self) -> Timestamp {
+        self.wall.uncorrected()
+    }
+
     fn new(quota: u64) -> Self {
         Self {
             entries: Contents::new(),
             clock: Clock::new(1),
             quota,
             had_ttl: BTreeSet::new(),
-            wall_ms: WALL_MS,
-            last_purge_ms: 0,
+            wall: WALL,
+            last_purge: Timestamp::BEGINNING,
         }
     }
 
@@ -116,9 +120,10 @@ impl Model {
     }
 
     fn put(&mut self, key: &str, value: &[u8], ttl_ms: Option<u64>) -> Put {
-        let expires_ms = ttl_ms.map(|ttl_ms| self.wall_ms + ttl_ms);
+        let expires_at = ttl_ms.map(|ttl_ms| self.now() + ttl_ms);
         // The version is set once the entry is known to fit.
-        let mut entry = Entry::new(key, Version::new(0, 0, 0), value, expires_ms);
+        let mut entry =
+            Entry::new(key, Version::new(Timestamp::BEGINNING, 0, 0), value, expires_at);
 
         let needed = self.growth_by(&entry);
         let bound = self.quota + if ttl_ms.is_none() { self.reserve() } else { 0 };
@@ -129,12 +134,12 @@ impl Model {
 
         let had_value = self.get(key).is_some();
         let current = self.entries.get(key);
-        let version = self.clock.next(self.wall_ms, current.map(|old| old.version)).unwrap();
+        let version = self.clock.next(self.wall, current.map(|old| old.version)).unwrap();
         entry.version = version;
 
         let ends_no_later = |old: &Entry| {
-            let latest_ms = expires_ms.map(|ms| ms + REWRITE_SLACK_MS);
-            old.is_ephemeral() && old.value_expires_ms().or(old.tombstone_start_ms()) <= latest_ms
+            let latest = expires_at.map(|expiry| expiry + REWRITE_SLACK_MS);
+            old.is_ephemeral() && old.value_expiry().or(old.tombstone_start()) <= latest
         };
         let is_ephemeral = current.is_none_or(ends_no_later);
         self.insert(entry.with_ephemeral(is_ephemeral));
@@ -144,11 +149,11 @@ impl Model {
 
     fn delete(&mut self, key: &str) -> Option<Version> {
         let current = self.entries.get(key).filter(|entry| self.has_value(entry))?;
-        let version = self.clock.next(self.wall_ms, Some(current.version)).unwrap();
+        let version = self.clock.next(self.wall, Some(current.version)).unwrap();
 
-        let tombstone = match current.value_expires_ms() {
-            Some(expires_ms) if current.is_ephemeral() && expires_ms < self.wall_ms + TTL_MS => {
-                Entry::tombstone(key, version).to_tombstone_from(expires_ms).with_ephemeral(true)
+        let tombstone = match current.value_expiry() {
+            Some(expires_at) if current.is_ephemeral() && expires_at < self.now() + TTL_MS => {
+                Entry::tombstone(key, version).to_tombstone_from(expires_at).with_ephemeral(true)
             }
             _ => Entry::tombstone(key, version),
         };
@@ -157,16 +162,16 @@ impl Model {
     }
 
     fn merge(&mut self, record: Entry) -> Merged {
-        self.clock.observe(record.version, self.wall_ms);
+        self.clock.observe(record.version, self.now());
         let mut record = self.tombstone_if_expired(&record).unwrap_or(record);
 
         match self.entries.get(record.key()) {
             Some(ours) if ours.version >= record.version => return Merged::Known,
             None if self.is_due_tombstone(&record) => return Merged::Outdated,
             Some(ours) if record.is_tombstone() && self.has_value(ours) => {
-                let is_late = ttl_start_ms(&record) + TTL_MS / 2 < self.wall_ms;
+                let is_late = ttl_start(&record) + TTL_MS / 2 < self.now();
                 if is_late {
-                    record = record.to_tombstone_from(self.wall_ms);
+                    record = record.to_tombstone_from(self.now());
                 }
             }
             _ => {}
@@ -185,7 +190,7 @@ impl Model {
 
     fn insert(&mut self, entry: Entry) {
         let key = entry.key().to_owned();
-        let has_time = entry.value_expires_ms().or(entry.tombstone_start_ms()).is_some();
+        let has_time = entry.value_expiry().or(entry.tombstone_start()).is_some();
         let replaces_ttl = self.entries.contains_key(entry.key()) && self.had_ttl.contains(&key);
 
         if has_time || (entry.is_tombstone() && replaces_ttl) {
@@ -202,7 +207,7 @@ impl Model {
     }
 
     fn purge_expired(&mut self) -> usize {
-        self.last_purge_ms = self.wall_ms;
+        self.last_purge = self.now();
         let mut changed = 0;
 
         for entry in self.entries.clone().into_values() {
@@ -237,13 +242,12 @@ impl Model {
     fn first_expendable_key(&self) -> Option<String> {
         let is_expendable = |entry: &&Entry| {
             if entry.is_ephemeral() {
-                entry.tombstone_start_ms().is_some_and(|expiry_ms| expiry_ms <= self.last_purge_ms)
+                entry.tombstone_start().is_some_and(|expiry| expiry <= self.last_purge)
             } else {
-                entry.is_tombstone() && ttl_start_ms(entry) + TTL_MS < self.last_purge_ms
+                entry.is_tombstone() && ttl_start(entry) + TTL_MS < self.last_purge
             }
         };
-        let rank =
-            |entry: &&Entry| (!entry.is_ephemeral(), entry.tombstone_start_ms(), entry.hash());
+        let rank = |entry: &&Entry| (!entry.is_ephemeral(), entry.tombstone_start(), entry.hash());
 
         let first = self.entries.values().filter(is_expendable).min_by_key(rank)?;
         Some(first.key().to_owned())
@@ -260,16 +264,16 @@ impl Model {
     }
 
     fn has_value(&self, entry: &Entry) -> bool {
-        entry.value().is_some() && entry.value_expires_ms().is_none_or(|ms| self.wall_ms < ms)
+        entry.value().is_some() && entry.value_expiry().is_none_or(|expiry| self.now() < expiry)
     }
 
     fn tombstone_if_expired(&self, entry: &Entry) -> Option<Entry> {
-        let expires_ms = entry.value_expires_ms()?;
+        let expires_at = entry.value_expiry()?;
 
         // The store has heard no other clock, so its expiries are revocable.
-        let mut tombstone = entry.to_tombstone_from(expires_ms);
+        let mut tombstone = entry.to_tombstone_from(expires_at);
         tombstone.version = entry.version.just_below();
-        (expires_ms <= self.wall_ms).then_some(tombstone)
+        (expires_at <= self.now()).then_some(tombstone)
     }
 
     fn is_due_tombstone(&self, entry: &Entry) -> bool {
@@ -279,24 +283,23 @@ impl Model {
 
         if entry.is_ephemeral() {
             // Ephemeral tombstones leave at whole seconds.
-            let whole_second_ms = self.wall_ms / 1_000 * 1_000;
-            let start_ms = entry.tombstone_start_ms().unwrap_or(0);
-            start_ms + EPHEMERAL_GRACE_MS <= whole_second_ms
-                || is_past_deadline(entry, self.wall_ms)
+            let whole_second = Timestamp::from_unix_ms(self.wall.unix_ms() / 1_000 * 1_000);
+            let start = entry.tombstone_start().unwrap_or(Timestamp::BEGINNING);
+            start + EPHEMERAL_GRACE_MS <= whole_second || is_past_deadline(entry, self.now())
         } else {
-            ttl_start_ms(entry) + TTL_MS < self.wall_ms
+            ttl_start(entry) + TTL_MS < self.now()
         }
     }
 }
 
 /// Whether the entry is the tombstone of a deleted ephemeral value, and its TTL is over. In this
 /// model, only such an entry has a version that this store has not lowered to make it revocable.
-fn is_past_deadline(entry: &Entry, now_ms: u64) -> bool {
-    entry.is_ephemeral() && entry.version.node() == 1 && entry.version.ms() + TTL_MS < now_ms
+fn is_past_deadline(entry: &Entry, now: Timestamp) -> bool {
+    entry.is_ephemeral() && entry.version.node() == 1 && entry.version.timestamp() + TTL_MS < now
 }
 
 /// From when an ordinary tombstone's TTL counts: its version or its value's expiry, whichever is
 /// later.
-fn ttl_start_ms(tombstone: &Entry) -> u64 {
-    tombstone.tombstone_start_ms().unwrap_or(0).max(tombstone.version.ms())
+fn ttl_start(tombstone: &Entry) -> Timestamp {
+    tombstone.tombstone_start().unwrap_or(Timestamp::BEGINNING).max(tombstone.version.timestamp())
 }

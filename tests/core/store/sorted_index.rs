@@ -1,11 +1,12 @@
 //! The store's sorted index of keys: that it agrees with a sorted map, and that a read
 //! visits few entries beyond those that it returns.
 
-use crate::support::{COLLIDING, WALL_MS, contents, sized};
+use crate::support::{COLLIDING, WALL, contents, sized};
 use fastrand::Rng;
 use gossip_sidecar::internals::api::{self, Feed, FeedStep, Listing, Response, TextFormat};
 use gossip_sidecar::internals::core::store::{
-    Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, UNOBSERVED, Version, key_hash,
+    Defaults, Entry, Limits, MAX_RANGE_KEYS, SHARDS, Scope, Store, Timestamp, UNOBSERVED, Version,
+    WallTime, key_hash,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
@@ -27,10 +28,10 @@ fn any_key(rng: &mut Rng, numbers: u32) -> String {
 }
 
 /// The versions that readers see, found by looking at every entry.
-fn visible(store: &Store, wall_ms: u64) -> BTreeMap<String, Version> {
+fn visible(store: &Store, wall: WallTime) -> BTreeMap<String, Version> {
     let stored = contents(store).into_keys().map(String::from);
     let defaults = store.defaults().sorted().iter().map(|entry| entry.key().to_owned());
-    let with_version = |key: String| store.find(&key, wall_ms).map(|entry| (key, entry.version));
+    let with_version = |key: String| store.find(&key, wall).map(|entry| (key, entry.version));
     stored.chain(defaults).filter_map(with_version).collect()
 }
 
@@ -48,8 +49,8 @@ fn etag_hash(key: &str, version: Version) -> u64 {
 }
 
 /// Asserts that walks and digests for some random prefixes agree with a sorted map.
-fn assert_agrees(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
-    let all = visible(store, wall_ms);
+fn assert_agrees(store: &mut Store, rng: &mut Rng, numbers: u32, wall: WallTime) {
+    let all = visible(store, wall);
     for _ in 0..10 {
         let prefix: String = any_key(rng, numbers).chars().take(rng.usize(..5)).collect();
         let after = rng.bool().then(|| any_key(rng, numbers));
@@ -57,19 +58,19 @@ fn assert_agrees(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
 
         let wanted = with_prefix().filter(|(key, _)| Some(*key) > after.as_ref());
         let wanted: Vec<_> = wanted.map(|(key, version)| (&**key, *version)).collect();
-        let walk = store.indexed().values(&prefix, after.as_deref(), wall_ms);
+        let walk = store.indexed().values(&prefix, after.as_deref(), wall);
         let found: Vec<_> = walk.map(|entry| (entry.key(), entry.version)).collect();
         assert!(found == wanted, "{prefix:?} after {after:?}");
 
-        let digest = store.indexed().digest(&prefix, wall_ms);
+        let digest = store.indexed().digest(&prefix, wall);
         let xor = with_prefix().fold(0, |xor, (key, version)| xor ^ etag_hash(key, *version));
         assert_eq!((digest.xor, digest.count), (xor, with_prefix().count()), "{prefix:?}");
     }
 }
 
 /// Asserts that the pages of some random levels agree with rolling up every key of a sorted map.
-fn assert_levels_agree(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: u64) {
-    let all = visible(store, wall_ms);
+fn assert_levels_agree(store: &mut Store, rng: &mut Rng, numbers: u32, wall: WallTime) {
+    let all = visible(store, wall);
     for _ in 0..3 {
         let prefix: String = any_key(rng, numbers).chars().take(rng.usize(..4)).collect();
         let separator = rng.choice(["/", "/1", "1", "11", "7", "é"]).unwrap();
@@ -84,15 +85,15 @@ fn assert_levels_agree(store: &mut Store, rng: &mut Rng, numbers: u32, wall_ms: 
 
         let limit = 1 + rng.usize(..=wanted.len().min(1_000));
         let listing = Listing { prefix, separator: Some(separator.to_owned()), after, limit };
-        assert!(all_pages(store, listing.clone(), wall_ms).iter().eq(&wanted), "{listing:?}");
+        assert!(all_pages(store, listing.clone(), wall).iter().eq(&wanted), "{listing:?}");
     }
 }
 
 /// The names on all pages, each of which begins after the last name of the one before.
-fn all_pages(store: &mut Store, mut listing: Listing, wall_ms: u64) -> Vec<String> {
+fn all_pages(store: &mut Store, mut listing: Listing, wall: WallTime) -> Vec<String> {
     let mut names = Vec::new();
     loop {
-        let response = respond(store, &listing, TextFormat::Json, wall_ms);
+        let response = respond(store, &listing, TextFormat::Json, wall);
         let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
         let page = body["keys"].as_array().unwrap();
         names.extend(page.iter().map(|name| name.as_str().unwrap().to_owned()));
@@ -111,14 +112,14 @@ fn change_any_key(
     rng: &mut Rng,
     numbers: u32,
     deleting_percent: u8,
-    wall_ms: u64,
+    wall: WallTime,
 ) {
     let key = any_key(rng, numbers);
     if rng.u8(..100) < deleting_percent {
-        let _ = store.delete(&key, wall_ms);
+        let _ = store.delete(&key, wall);
     } else {
         let ttl_ms = (rng.u8(..5) == 0).then(|| rng.u64(1..2_000));
-        let _ = store.put(&key, Vec::new(), ttl_ms, wall_ms);
+        let _ = store.put(&key, Vec::new(), ttl_ms, wall);
     }
 }
 
@@ -140,12 +141,12 @@ fn compare_with_sorted_map(seeds: std::ops::Range<u64>) {
         let largest = sized(8_000, 60_000);
         let numbers = if seed == 0 { largest } else { [30, 1_000, 6_000][seed as usize % 3] };
         let mut store = empty_store(seed);
-        let mut wall_ms = WALL_MS;
+        let mut wall = WALL;
 
         for round in 0..sized(4, 8) {
             let deleting_percent = [0, 30, 95][round % 3];
             for _ in 0..4 * numbers {
-                change_any_key(&mut store, rng, numbers, deleting_percent, wall_ms);
+                change_any_key(&mut store, rng, numbers, deleting_percent, wall);
 
                 // Round 0 has no index, round 1 builds it between the changes, and later rounds
                 // keep it.
@@ -158,14 +159,14 @@ fn compare_with_sorted_map(seeds: std::ops::Range<u64>) {
             for _ in 0..20 {
                 defaults.insert(&any_key(rng, numbers), Vec::new()).unwrap();
             }
-            store.set_defaults(defaults, wall_ms);
+            store.set_defaults(defaults, wall);
 
             // The purge lags behind, so some expired values are not tombstones yet.
-            wall_ms += 700;
-            while store.purge_expired(wall_ms - 300) > 0 {}
+            wall = wall + 700;
+            while store.purge_expired(wall - 300) > 0 {}
             if round > 0 {
-                assert_agrees(&mut store, rng, numbers, wall_ms);
-                assert_levels_agree(&mut store, rng, numbers, wall_ms);
+                assert_agrees(&mut store, rng, numbers, wall);
+                assert_levels_agree(&mut store, rng, numbers, wall);
             }
         }
     }
@@ -175,7 +176,7 @@ fn compare_with_sorted_map(seeds: std::ops::Range<u64>) {
 fn filled(count: u64) -> Store {
     let mut store = empty_store(1);
     for number in 0..count {
-        let _ = store.put(&format!("key/{number:07}"), Vec::new(), None, WALL_MS);
+        let _ = store.put(&format!("key/{number:07}"), Vec::new(), None, WALL);
     }
     store
 }
@@ -189,12 +190,12 @@ fn visited_by(store: &mut Store, act: impl FnOnce(&mut Store)) -> u64 {
 
 fn list(store: &mut Store, prefix: &str, after: Option<String>, limit: usize) -> Response {
     let listing = Listing { prefix: prefix.to_owned(), separator: None, after, limit };
-    respond(store, &listing, TextFormat::Plain, WALL_MS)
+    respond(store, &listing, TextFormat::Plain, WALL)
 }
 
-fn respond(store: &mut Store, listing: &Listing, format: TextFormat, wall_ms: u64) -> Response {
+fn respond(store: &mut Store, listing: &Listing, format: TextFormat, wall: WallTime) -> Response {
     let allocate = &mut |_| Some(Vec::new());
-    api::list(store.indexed(), listing, format, &Default::default(), allocate, wall_ms).unwrap()
+    api::list(store.indexed(), listing, format, &Default::default(), allocate, wall).unwrap()
 }
 
 /// Follows a feed until it is up to date, and returns the number of its `put` events.
@@ -205,8 +206,7 @@ fn follow_until_synced(store: &mut Store, prefix: &str) -> usize {
     let mut puts = 0;
     loop {
         let mut out = String::new();
-        let step =
-            feed.write_next(store, &Default::default(), &mut out, 64 * 1024, WALL_MS).unwrap();
+        let step = feed.write_next(store, &Default::default(), &mut out, 64 * 1024, WALL).unwrap();
         puts += out.matches("event: put").count();
         if matches!(step, FeedStep::UpToDate { .. }) {
             return puts;
@@ -217,7 +217,7 @@ fn follow_until_synced(store: &mut Store, prefix: &str) -> usize {
 #[test]
 fn without_a_read_by_prefix_nothing_is_put_in_order() {
     let mut store = filled(10_000);
-    assert!(store.delete("key/0000001", WALL_MS).is_some());
+    assert!(store.delete("key/0000001", WALL).is_some());
     assert_eq!(store.entries_visited(), 0);
 }
 
@@ -244,7 +244,7 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
         for number in (0..count).step_by(count as usize / 50) {
             let prefix = format!("key/{number:07}/");
             for key in ["a", "b", "c"] {
-                let _ = store.put(&(prefix.clone() + key), Vec::new(), None, WALL_MS);
+                let _ = store.put(&(prefix.clone() + key), Vec::new(), None, WALL);
             }
 
             let listed = visited_by(&mut store, |store| {
@@ -254,13 +254,8 @@ fn a_handful_of_keys_costs_the_same_in_any_map() {
             let followed =
                 visited_by(&mut store, |store| assert_eq!(follow_until_synced(store, &prefix), 3));
             let deleted = visited_by(&mut store, |store| {
-                let response = api::delete_prefix(
-                    store,
-                    &prefix,
-                    TextFormat::Plain,
-                    WALL_MS.into(),
-                    UNOBSERVED,
-                );
+                let response =
+                    api::delete_prefix(store, &prefix, TextFormat::Plain, WALL, UNOBSERVED);
                 assert_eq!(response.deleted, Some(3));
             });
 
@@ -278,14 +273,14 @@ fn a_level_costs_the_same_however_many_keys_its_folders_hide() {
     for count in [3_000, sized(30_000, 300_000)] {
         let mut store = empty_store(1);
         for number in 0..count {
-            let _ = store.put(&format!("top/{}/{number}", number % 3), Vec::new(), None, WALL_MS);
+            let _ = store.put(&format!("top/{}/{number}", number % 3), Vec::new(), None, WALL);
         }
         let _ = store.indexed();
 
         let separator = Some("/".to_owned());
         let listing = Listing { prefix: "top/".to_owned(), separator, after: None, limit: 10 };
         let visited = visited_by(&mut store, |store| {
-            assert_eq!(all_pages(store, listing, WALL_MS), ["top/0/", "top/1/", "top/2/"]);
+            assert_eq!(all_pages(store, listing, WALL), ["top/0/", "top/1/", "top/2/"]);
         });
 
         // At most two ranges where each folder begins, one at the end, and two for the ETag.
@@ -297,19 +292,19 @@ fn a_level_costs_the_same_however_many_keys_its_folders_hide() {
 fn a_page_of_very_many_large_folders_ends_early_and_the_next_goes_on() {
     let mut store = empty_store(1);
     for number in 0..200_000 {
-        let _ = store.put(&format!("top/{:04}/{number}", number / 100), Vec::new(), None, WALL_MS);
+        let _ = store.put(&format!("top/{:04}/{number}", number / 100), Vec::new(), None, WALL);
     }
     let _ = store.indexed();
 
     let separator = Some("/".to_owned());
     let mut listing = Listing { prefix: "top/".to_owned(), separator, after: None, limit: 10_000 };
 
-    let first = respond(&mut store, &listing, TextFormat::Plain, WALL_MS);
+    let first = respond(&mut store, &listing, TextFormat::Plain, WALL);
     let listed = first.body.lines().count();
     assert!(first.has_more == Some(true) && (500..1_500).contains(&listed), "{listed}");
 
     listing.after = Some(format!("top/{:04}/", listed - 1));
-    let second = respond(&mut store, &listing, TextFormat::Plain, WALL_MS);
+    let second = respond(&mut store, &listing, TextFormat::Plain, WALL);
     assert!(second.body.starts_with(format!("top%2F{listed:04}%2F\n").as_bytes()));
 }
 
@@ -320,8 +315,7 @@ fn deleted_keys_cost_a_reader_nothing() {
 
     let deleting = visited_by(&mut store, |store| {
         assert_eq!(
-            api::delete_prefix(store, "key/", TextFormat::Plain, WALL_MS.into(), UNOBSERVED)
-                .deleted,
+            api::delete_prefix(store, "key/", TextFormat::Plain, WALL, UNOBSERVED).deleted,
             Some(50_000)
         );
     });
@@ -357,7 +351,7 @@ fn all_pages_and_a_whole_feed_visit_each_entry_about_once() {
 fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted() {
     const SHOWN: usize = 24;
     let newest = |store: &Store| -> Vec<String> {
-        store.newest_values(WALL_MS).take(SHOWN).map(|entry| entry.key().to_owned()).collect()
+        store.newest_values(WALL).take(SHOWN).map(|entry| entry.key().to_owned()).collect()
     };
     let names = |numbers: std::ops::Range<u64>| -> Vec<String> {
         numbers.rev().map(|number| format!("key/{number:07}")).collect()
@@ -366,16 +360,20 @@ fn the_newest_values_are_known_without_a_search_until_most_of_them_are_deleted()
 
     // One busy key does not displace the other new values.
     for _ in 0..10_000 {
-        let _ = store.put("key/0009999", Vec::new(), None, WALL_MS);
+        let _ = store.put("key/0009999", Vec::new(), None, WALL);
     }
     assert!(store.find_newest(SHOWN));
     assert_eq!(newest(&store), names(9_976..10_000));
 
     // Old values that arrive late do not take the place of the deleted ones.
-    assert_eq!(store.delete_all(&names(9_000..10_000), WALL_MS, UNOBSERVED), Ok(1_000));
+    assert_eq!(store.delete_all(&names(9_000..10_000), WALL, UNOBSERVED), Ok(1_000));
     for number in 0..30 {
-        let old = Entry::lasting(&number.to_string(), Version::new(1, number, 2), []);
-        let _ = store.merge(old, WALL_MS);
+        let old = Entry::lasting(
+            &number.to_string(),
+            Version::new(Timestamp::from_unix_ms(1), number, 2),
+            [],
+        );
+        let _ = store.merge(old, WALL);
     }
 
     let steps = (1..).find(|_| store.find_newest(SHOWN));

@@ -1,32 +1,34 @@
 //! Local writes and deletions.
 
 use super::{TTL_MS, bytes, roomy_store, visible_state};
-use crate::support::{WALL_MS, assert_consistent, value};
+use crate::support::{NOW, WALL, assert_consistent, value};
 use gossip_sidecar::internals::core::store::{
-    END_OF_TIME_MS, Entry, Merged, Put, Store, UNOBSERVED, Version,
+    Entry, Merged, Put, Store, Timestamp, UNOBSERVED, Version, WallTime,
 };
+
+const AT_END_OF_TIME: WallTime = WallTime::from_unix_ms(Timestamp::END_OF_TIME.unix_ms());
 
 #[test]
 fn a_key_is_created_replaced_deleted_and_created_again() {
     let mut store = roomy_store();
-    assert_eq!(store.get("k", WALL_MS), None);
-    assert_eq!(store.delete("k", WALL_MS), None, "the key is absent");
+    assert_eq!(store.get("k", WALL), None);
+    assert_eq!(store.delete("k", WALL), None, "the key is absent");
     assert!(store.entry("k").is_none(), "an absent key gets no tombstone");
 
-    let Put::Created(first) = store.put("k", bytes("a"), None, WALL_MS) else { panic!() };
-    assert_eq!(store.get("k", WALL_MS), Some(&b"a"[..]));
-    let Put::Replaced(second) = store.put("k", bytes("b"), None, WALL_MS) else { panic!() };
-    assert_eq!(store.get("k", WALL_MS), Some(&b"b"[..]));
+    let Put::Created(first) = store.put("k", bytes("a"), None, WALL) else { panic!() };
+    assert_eq!(store.get("k", WALL), Some(&b"a"[..]));
+    let Put::Replaced(second) = store.put("k", bytes("b"), None, WALL) else { panic!() };
+    assert_eq!(store.get("k", WALL), Some(&b"b"[..]));
     assert_eq!((store.live(), store.tombstones()), (1, 0));
 
-    let third = store.delete("k", WALL_MS).unwrap();
-    assert_eq!(store.get("k", WALL_MS), None);
+    let third = store.delete("k", WALL).unwrap();
+    assert_eq!(store.get("k", WALL), None);
     assert_eq!(store.entry("k"), Some(&Entry::tombstone("k", third)));
-    assert_eq!(store.delete("k", WALL_MS), None, "it is deleted already");
+    assert_eq!(store.delete("k", WALL), None, "it is deleted already");
     assert_eq!((store.live(), store.tombstones()), (0, 1));
 
-    let Put::Created(fourth) = store.put("k", bytes("c"), None, WALL_MS) else { panic!() };
-    assert_eq!(store.get("k", WALL_MS), Some(&b"c"[..]));
+    let Put::Created(fourth) = store.put("k", bytes("c"), None, WALL) else { panic!() };
+    assert_eq!(store.get("k", WALL), Some(&b"c"[..]));
     assert_eq!((store.live(), store.tombstones()), (1, 0));
 
     assert!(first < second && second < third && third < fourth);
@@ -36,37 +38,40 @@ fn a_key_is_created_replaced_deleted_and_created_again() {
 #[test]
 fn a_write_beats_what_it_replaces_even_if_the_clock_is_behind() {
     let mut store = roomy_store();
-    let future = Version::new(WALL_MS + 100 * TTL_MS, 7, 9);
-    assert_eq!(store.merge(value("k", future, b"future"), WALL_MS), Merged::Taken);
+    let future = Version::new(NOW + 100 * TTL_MS, 7, 9);
+    assert_eq!(store.merge(value("k", future, b"future"), WALL), Merged::Taken);
 
-    let Put::Replaced(version) = store.put("k", bytes("now"), None, 0) else { panic!() };
+    let Put::Replaced(version) = store.put("k", bytes("now"), None, WallTime::from_unix_ms(0))
+    else {
+        panic!()
+    };
     assert!(version > future);
-    assert!(store.delete("k", 0).unwrap() > version);
+    assert!(store.delete("k", WallTime::from_unix_ms(0)).unwrap() > version);
 }
 
 #[test]
 fn nothing_beats_the_last_possible_version() {
     let mut store = roomy_store();
-    let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 9);
-    assert_eq!(store.merge(value("k", last, b"last"), WALL_MS), Merged::Taken);
+    let last = Version::new(Timestamp::LAST_VALID, u16::MAX, 9);
+    assert_eq!(store.merge(value("k", last, b"last"), WALL), Merged::Taken);
 
-    let before = visible_state(&store, WALL_MS);
-    assert_eq!(store.put("k", bytes("later"), None, WALL_MS), Put::EndOfTime);
-    assert_eq!(store.delete("k", WALL_MS), None);
-    assert_eq!(visible_state(&store, WALL_MS), before);
-    assert!(matches!(store.put("other", bytes("v"), None, WALL_MS), Put::Created(_)));
+    let before = visible_state(&store, WALL);
+    assert_eq!(store.put("k", bytes("later"), None, WALL), Put::EndOfTime);
+    assert_eq!(store.delete("k", WALL), None);
+    assert_eq!(visible_state(&store, WALL), before);
+    assert!(matches!(store.put("other", bytes("v"), None, WALL), Put::Created(_)));
 
     // A batch that includes the key is refused as a whole.
-    let before = visible_state(&store, WALL_MS);
+    let before = visible_state(&store, WALL);
     let pairs = ["new", "k", "other"].map(|key| (key.to_owned(), bytes("later")));
-    assert_eq!(store.put_all(pairs.into(), None, WALL_MS.into(), UNOBSERVED), Err(Put::EndOfTime));
+    assert_eq!(store.put_all(pairs.into(), None, WALL, UNOBSERVED), Err(Put::EndOfTime));
     let keys = ["other", "k"].map(str::to_owned);
-    assert_eq!(store.delete_all(&keys, WALL_MS, UNOBSERVED), Err(Put::EndOfTime));
-    assert_eq!(visible_state(&store, WALL_MS), before);
+    assert_eq!(store.delete_all(&keys, WALL, UNOBSERVED), Err(Put::EndOfTime));
+    assert_eq!(visible_state(&store, WALL), before);
 
     let other_keys = ["absent", "other"].map(str::to_owned);
-    assert_eq!(store.delete_all(&other_keys, WALL_MS, UNOBSERVED), Ok(1));
-    assert_eq!(store.delete_all(&other_keys, WALL_MS, UNOBSERVED), Ok(0));
+    assert_eq!(store.delete_all(&other_keys, WALL, UNOBSERVED), Ok(1));
+    assert_eq!(store.delete_all(&other_keys, WALL, UNOBSERVED), Ok(0));
 }
 
 #[test]
@@ -76,22 +81,16 @@ fn several_keys_need_as_many_versions_before_the_end_of_time() {
 
     // These writes use up all versions of the last millisecond but one.
     for _ in 0..u16::MAX {
-        let _ = store.put("k", bytes("v"), None, END_OF_TIME_MS);
+        let _ = store.put("k", bytes("v"), None, AT_END_OF_TIME);
     }
 
-    let before = visible_state(&store, WALL_MS);
-    assert_eq!(
-        store.put_all(pairs(), None, END_OF_TIME_MS.into(), UNOBSERVED),
-        Err(Put::EndOfTime)
-    );
-    assert_eq!(visible_state(&store, WALL_MS), before);
+    let before = visible_state(&store, WALL);
+    assert_eq!(store.put_all(pairs(), None, AT_END_OF_TIME, UNOBSERVED), Err(Put::EndOfTime));
+    assert_eq!(visible_state(&store, WALL), before);
 
+    assert_eq!(store.put_all(pairs()[..1].to_vec(), None, AT_END_OF_TIME, UNOBSERVED), Ok(()));
     assert_eq!(
-        store.put_all(pairs()[..1].to_vec(), None, END_OF_TIME_MS.into(), UNOBSERVED),
-        Ok(())
-    );
-    assert_eq!(
-        store.delete_all(&["k".to_owned()], END_OF_TIME_MS, UNOBSERVED),
+        store.delete_all(&["k".to_owned()], AT_END_OF_TIME, UNOBSERVED),
         Err(Put::EndOfTime)
     );
 }
@@ -102,15 +101,15 @@ fn keys_that_collide_in_k8s_gossipcar_are_independent() {
     let mut store = roomy_store();
     let keys = ["Aa", "BB", "id-1P", "id-21", ""];
     for key in keys {
-        assert!(matches!(store.put(key, bytes(key), None, WALL_MS), Put::Created(_)));
+        assert!(matches!(store.put(key, bytes(key), None, WALL), Put::Created(_)));
     }
     for key in keys {
-        assert_eq!(store.get(key, WALL_MS), Some(key.as_bytes()));
+        assert_eq!(store.get(key, WALL), Some(key.as_bytes()));
     }
 
-    assert!(store.delete("Aa", WALL_MS).is_some());
-    assert!(store.delete("id-21", WALL_MS).is_some());
-    let left: Vec<_> = keys.into_iter().filter(|key| store.get(key, WALL_MS).is_some()).collect();
+    assert!(store.delete("Aa", WALL).is_some());
+    assert!(store.delete("id-21", WALL).is_some());
+    let left: Vec<_> = keys.into_iter().filter(|key| store.get(key, WALL).is_some()).collect();
     assert_eq!(left, ["BB", "id-1P", ""]);
 }
 
@@ -119,9 +118,9 @@ fn a_value_is_any_bytes_and_a_key_any_text() {
     let mut store = roomy_store();
     for value in [&b""[..], b"\0", b"\n", b"a=b\n", b"\xff\xfe", b"\xed\xa0\x80", &[0; 10_000]] {
         for key in ["", "\0", "\n", "=", "\u{10ffff}", &"k".repeat(10_000)] {
-            let put = store.put(key, value.into(), None, WALL_MS);
+            let put = store.put(key, value.into(), None, WALL);
             assert!(matches!(put, Put::Created(_) | Put::Replaced(_)));
-            assert_eq!(store.get(key, WALL_MS), Some(value));
+            assert_eq!(store.get(key, WALL), Some(value));
         }
     }
     assert_consistent(&store);
@@ -132,16 +131,16 @@ fn a_revision_counts_what_was_written_here_and_what_was_taken() {
     let mut store = roomy_store();
     assert_eq!((store.revision(), store.hand_over_revision()), (0, 0));
 
-    let _ = store.put("k", bytes("v"), None, WALL_MS);
+    let _ = store.put("k", bytes("v"), None, WALL);
     let two = vec![("a".into(), bytes("1")), ("b".into(), bytes("2"))];
-    let _ = store.put_all(two, None, WALL_MS.into(), UNOBSERVED);
-    let _ = store.delete("k", WALL_MS);
+    let _ = store.put_all(two, None, WALL, UNOBSERVED);
+    let _ = store.delete("k", WALL);
     assert_eq!(store.revision(), 4);
-    assert_eq!(store.delete("k", WALL_MS), None);
+    assert_eq!(store.delete("k", WALL), None);
 
-    let record = value("other", Version::new(WALL_MS, 0, 9), b"v");
+    let record = value("other", Version::new(NOW, 0, 9), b"v");
     for _ in 0..2 {
-        let _ = store.merge(record.clone(), WALL_MS);
+        let _ = store.merge(record.clone(), WALL);
         assert_eq!((store.revision(), store.hand_over_revision()), (5, 5), "it is taken once");
     }
 }
@@ -150,20 +149,20 @@ fn a_revision_counts_what_was_written_here_and_what_was_taken() {
 fn a_drain_covers_what_there_was_before_it_and_local_writes_since() {
     let mut store = roomy_store();
     let merge_record = |store: &mut Store, written_ms| {
-        let _ = store.merge(value("k", Version::new(written_ms, 0, 9), b"v"), WALL_MS);
+        let _ = store.merge(value("k", Version::new(written_ms, 0, 9), b"v"), WALL);
     };
 
-    merge_record(&mut store, WALL_MS + 1);
+    merge_record(&mut store, NOW + 1);
     assert!(!store.is_draining());
     store.begin_drain();
     assert!(store.is_draining());
 
     // The sender of a later record knows of the drain, and does not count on this node.
-    merge_record(&mut store, WALL_MS + 2);
+    merge_record(&mut store, NOW + 2);
     store.begin_drain();
     assert_eq!(store.revision(), 2);
     assert_eq!(store.hand_over_revision(), 1);
 
-    let _ = store.put("own", bytes("v"), None, WALL_MS);
+    let _ = store.put("own", bytes("v"), None, WALL);
     assert_eq!(store.hand_over_revision(), 3);
 }

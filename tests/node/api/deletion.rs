@@ -8,7 +8,7 @@ use crate::peer_port::{replicate, version};
 use crate::support::{
     Cluster, FORM, KIB, Node, assert_refused, encode, eventually, map_target, same,
 };
-use gossip_sidecar::internals::core::store::{END_OF_TIME_MS, Version};
+use gossip_sidecar::internals::core::store::{Timestamp, Version};
 
 #[test]
 fn a_delete_returns_204_if_any_key_existed_and_404_otherwise() {
@@ -49,7 +49,7 @@ fn a_delete_with_a_body_is_refused() {
 #[test]
 fn a_key_with_the_last_possible_version_cannot_be_deleted_and_says_so() {
     let node = Node::alone(&[]);
-    let last = Version::new(END_OF_TIME_MS - 1, u16::MAX, 7).to_string();
+    let last = Version::new(Timestamp::LAST_VALID, u16::MAX, 7).to_string();
     replicate(&node, &last, "last", "stays");
     node.write("other", "value");
     let before = node.stats()["digest"].clone();

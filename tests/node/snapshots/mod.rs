@@ -15,7 +15,7 @@ mod random_cuts;
 
 use crate::support::{Addresses, Cluster, Node, Scratch, eventually, same, wait_until};
 use gossip_sidecar::internals::core::disk::{BadJournal, read_records};
-use gossip_sidecar::internals::core::store::{Limits, Store};
+use gossip_sidecar::internals::core::store::{Limits, Store, WallTime};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -136,7 +136,7 @@ impl Volume {
         eventually("the map is saved", || {
             let mut store = Store::new(1, 1, limits);
             let merge = &mut |entry| {
-                let _ = store.merge(entry, 0);
+                let _ = store.merge(entry, WallTime::from_unix_ms(0));
                 Ok(())
             };
             read_records(&mut &self.saved()[..], BadJournal::Refuse, merge)

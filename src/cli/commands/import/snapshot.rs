@@ -7,6 +7,7 @@ use crate::cli::commands::input::MAX_HELD_BYTES;
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::cli::output::note;
 use crate::core::disk::{BadJournal, Rejection, read_records};
+use crate::core::store::Timestamp;
 use crate::sys::clock;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -14,7 +15,7 @@ use std::io::{self, Read};
 use std::time::Duration;
 
 /// Takes a key, its value unless it was deleted, and when that expires, in Unix milliseconds.
-type VisitRecord<'a> = &'a mut dyn FnMut(&str, Option<&[u8]>, Option<u64>) -> CommandResult;
+type VisitRecord<'a> = &'a mut dyn FnMut(&str, Option<&[u8]>, Option<Timestamp>) -> CommandResult;
 
 pub fn import(
     input: &mut dyn Read,
@@ -26,7 +27,7 @@ pub fn import(
     let mut imported = HashSet::new();
     let mut record_number = 0;
 
-    visit_records(input, bad_journal, &mut |key, value, expires_ms| {
+    visit_records(input, bad_journal, &mut |key, value, expires_at| {
         record_number += 1;
         let key = writer.with_prefix(key);
         let hash = hasher.hash_one(&key);
@@ -35,7 +36,7 @@ pub fn import(
             writer.withdraw(&key);
         }
 
-        let ttl = expires_ms.map(time_until);
+        let ttl = expires_at.map(time_until);
         let has_expired = ttl.is_some_and(|ttl| ttl.as_millis() == 0);
         match value {
             Some(value) if !has_expired => {
@@ -68,7 +69,7 @@ fn visit_records(
     // `read_records` can be stopped only by an I/O error, so the real error is kept here.
     let mut visit_error = None;
     let read = read_records(&mut beginning.chain(input), bad_journal, &mut |entry| {
-        visit(entry.key(), entry.value(), entry.value_expires_ms()).map_err(|error| {
+        visit(entry.key(), entry.value(), entry.value_expiry()).map_err(|error| {
             visit_error = Some(error);
             io::ErrorKind::Other.into()
         })
@@ -83,8 +84,8 @@ fn visit_records(
     Ok(())
 }
 
-fn time_until(unix_ms: u64) -> Duration {
-    Duration::from_millis(unix_ms).saturating_sub(clock::since_1970())
+fn time_until(expiry: Timestamp) -> Duration {
+    Duration::from_millis(expiry.unix_ms()).saturating_sub(clock::since_1970())
 }
 
 fn unusable(why: Rejection) -> CommandError {

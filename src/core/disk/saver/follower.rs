@@ -59,7 +59,7 @@ impl Follower {
     pub fn begin(host: &mut dyn SaverHost, scope: SaveScope, read: Vec<FilePair>) -> Self {
         host.with_store(&mut |store, _| store.dirty.set_scope(scope));
         for shard in 0..SHARDS {
-            host.with_store(&mut |store, wall_ms| store.narrow_dirty_set(shard, wall_ms));
+            host.with_store(&mut |store, wall| store.narrow_dirty_set(shard, wall));
         }
         Self { read, flushing: None, has_started_over: false, exit_began_ms: None }
     }
@@ -173,7 +173,7 @@ impl Follower {
         }
 
         let confirm_flushed = &mut only_records(|record| {
-            host.with_store(&mut |store, wall_ms| store.confirm_flushed(record, flushing, wall_ms));
+            host.with_store(&mut |store, wall| store.confirm_flushed(record, flushing, wall));
         });
         let pair = known.and_then(|known| known.read_on(volume, confirm_flushed)).or_else(|| {
             let (pair, _) = FilePair::read(volume, name, cluster, confirm_flushed).ok()??;

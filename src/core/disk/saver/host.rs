@@ -1,13 +1,13 @@
 //! The saver's interface to the running node: the [`SaverHost`] trait, the reason for a save, and
 //! its outcome.
 
-use crate::core::store::{DirtyCursor, NodeRevision, Store};
+use crate::core::store::{DirtyCursor, NodeRevision, Store, WallTime};
 use std::io;
 
 /// The node whose map is saved. Tests have their own implementations.
 pub trait SaverHost {
-    /// Locks the store for one short step. The step is also given the wall clock in milliseconds.
-    fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, u64));
+    /// Locks the store for one short step. The step is also given the wall clock.
+    fn with_store(&mut self, step: &mut dyn FnMut(&mut Store, WallTime));
 
     /// See [`Rejoin::ids_to_save`](crate::core::gossip::Rejoin::ids_to_save).
     fn former_ids(&self) -> Vec<NodeRevision>;
@@ -20,9 +20,9 @@ pub trait SaverHost {
 
 impl dyn SaverHost + '_ {
     /// Like [`SaverHost::with_store`], for a step with a result.
-    pub(super) fn ask<T>(&mut self, mut step: impl FnMut(&mut Store, u64) -> T) -> T {
+    pub(super) fn ask<T>(&mut self, mut step: impl FnMut(&mut Store, WallTime) -> T) -> T {
         let mut result = None;
-        self.with_store(&mut |store, wall_ms| result = Some(step(store, wall_ms)));
+        self.with_store(&mut |store, wall| result = Some(step(store, wall)));
         result.expect("the host runs the step")
     }
 

@@ -388,11 +388,11 @@ pub(super) fn remove_lone_journal(name: &str, volume: &mut dyn Volume, host: &mu
     let journal = journal_of(name);
     let Some(found) = volume.identify(&journal) else { return };
 
-    let wall_ms = host.ask(|_, wall_ms| wall_ms);
+    let wall = host.ask(|_, wall| wall);
     let with_store =
         &mut |step: &mut dyn FnMut(&mut Store)| host.with_store(&mut |store, _| step(store));
     let is_superfluous =
-        !volume.may_exist(name) && !lacks_lone_journal(volume, name, with_store, wall_ms);
+        !volume.may_exist(name) && !lacks_lone_journal(volume, name, with_store, wall);
 
     if is_superfluous && volume.identify(&journal) == Some(found) {
         let _ = volume.remove(&journal);

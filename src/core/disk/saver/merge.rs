@@ -17,7 +17,7 @@ use super::host::SaverHost;
 use crate::core::disk::contents::{Rejection, only_records};
 use crate::core::disk::file_pair::FilePair;
 use crate::core::disk::volume::Volume;
-use crate::core::store::{Entry, ExpiryWatermarks, Item, Merged, SeenVersions, Store};
+use crate::core::store::{Entry, ExpiryWatermarks, Item, Merged, SeenVersions, Store, WallTime};
 use std::io;
 
 /// Files count as in use for this long after this pod has merged a record from them. Their writer
@@ -109,7 +109,7 @@ impl MergedFiles {
         host: &mut dyn SaverHost,
     ) {
         let deletes_stored_value = record.is_tombstone()
-            && host.ask(|store, wall_ms| store.has_stored_value(record.key(), wall_ms));
+            && host.ask(|store, wall| store.has_stored_value(record.key(), wall));
         if deletes_stored_value {
             self.merge(record, evidence, host);
         }
@@ -117,13 +117,13 @@ impl MergedFiles {
 
     fn merge(&mut self, record: &Entry, evidence: &FileEvidence, host: &mut dyn SaverHost) {
         let uptime_ms = host.uptime_ms();
-        host.with_store(&mut |store, wall_ms| {
-            if !evidence.is_missed(record, store, wall_ms) {
+        host.with_store(&mut |store, wall| {
+            if !evidence.is_missed(record, store, wall) {
                 return;
             }
 
-            let is_safe = record.is_tombstone() || store.is_recent(record.version, wall_ms);
-            match is_safe.then(|| store.merge(record.clone(), wall_ms)) {
+            let is_safe = record.is_tombstone() || store.is_recent(record.version, wall);
+            match is_safe.then(|| store.merge(record.clone(), wall)) {
                 Some(Merged::Taken) => self.merged_ms = Some(uptime_ms),
                 Some(Merged::Known | Merged::Outdated) => {}
                 Some(Merged::Full(_)) | None => self.waiting = self.waiting.or(Some(record.item())),
@@ -141,11 +141,11 @@ struct FileEvidence {
 
 impl FileEvidence {
     /// Whether the store lacks the record, and not because its key was provably deleted.
-    fn is_missed(&self, record: &Entry, store: &Store, wall_ms: u64) -> bool {
+    fn is_missed(&self, record: &Entry, store: &Store, wall: WallTime) -> bool {
         let watermarks_of_store = Some(&store.proof.watermarks);
         let was_deleted = store.entry(record.key()).is_none()
             && self.had.proves_deletion(record, &self.watermarks_of_files, watermarks_of_store);
-        !was_deleted && store.lacks(record, wall_ms)
+        !was_deleted && store.lacks(record, wall)
     }
 }
 
@@ -161,8 +161,8 @@ struct Lack {
 
 impl Lack {
     fn compare(&mut self, record: &Entry, evidence: &FileEvidence, host: &mut dyn SaverHost) {
-        host.with_store(&mut |store, wall_ms| {
-            if !evidence.is_missed(record, store, wall_ms) {
+        host.with_store(&mut |store, wall| {
+            if !evidence.is_missed(record, store, wall) {
                 return;
             }
 

@@ -97,11 +97,11 @@ impl OwnFiles {
         // such a key cannot be taken over.
         let mut has_deleted_key = false;
         let compare = |record: &Entry| {
-            host.with_store(&mut |store, wall_ms| {
-                has_deleted_key |= store.lacks(record, wall_ms);
+            host.with_store(&mut |store, wall| {
+                has_deleted_key |= store.lacks(record, wall);
                 store.mark_saved(record);
                 if store.entry(record.key()).is_none() {
-                    store.note_only_on_disk(record, wall_ms);
+                    store.note_only_on_disk(record, wall);
                 }
             });
         };
@@ -210,10 +210,10 @@ fn write_records(
 
 impl OpenSave {
     fn begin(host: &mut dyn SaverHost) -> Self {
-        host.ask(|store, wall_ms| Self {
+        host.ask(|store, wall| Self {
             node: store.node(),
             seen: store.vector_including_self(),
-            node_lines: node_lines(store, wall_ms),
+            node_lines: node_lines(store, wall),
             cursor: store.begin_saving(),
             batch: Vec::new(),
         })
@@ -235,13 +235,13 @@ impl OpenSave {
         // Only the first save of a process has its predecessors and its checkpoints.
         let former_ids = if own.has_own_batch { Vec::new() } else { host.former_ids() };
 
-        host.ask(|store, wall_ms| {
+        host.ask(|store, wall| {
             let receipts = store.proof.receipts.all().to_vec();
             let mut dirty = receipts.clone();
             dirty.retain(|receipt| !own.receipts.contains(receipt));
 
             self.batch.extend(evidence_lines(store, &dirty).bytes());
-            self.batch.extend(checkpoint_revision(store, &former_ids, wall_ms).bytes());
+            self.batch.extend(checkpoint_revision(store, &former_ids, wall).bytes());
             if !own.has_own_batch {
                 self.batch.extend(checkpoint_lines(store).bytes());
             }

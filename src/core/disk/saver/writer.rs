@@ -254,8 +254,8 @@ impl FileWriter<'_> {
             let mut has_more = false;
             let mut is_draining = false;
             let mut urgency = Urgency::Never;
-            self.host.with_store(&mut |store, wall_ms| {
-                has_more = writer.step(store, wall_ms);
+            self.host.with_store(&mut |store, wall| {
+                has_more = writer.step(store, wall);
                 is_draining = store.is_draining();
                 urgency = store.urgency();
             });

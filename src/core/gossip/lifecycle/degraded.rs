@@ -162,10 +162,8 @@ impl Degraded {
 
     /// Whether all pods that may have the keys are still listed, so that they can yet turn up.
     fn awaits_listed_pods(self) -> bool {
-        matches!(
-            self.cause(),
-            None | Some(DegradedCause::UnreachedPod | DegradedCause::UnreadFiles)
-        )
+        use DegradedCause::{UnreachedPod, UnreadFiles};
+        matches!(self.cause(), None | Some(UnreachedPod | UnreadFiles))
     }
 
     fn is_ended_by(self, peer: &Process) -> bool {

@@ -8,6 +8,7 @@
 //! deleted and purged since.
 
 use crate::core::exchange::Fresh;
+use crate::core::store::WallTime;
 use std::fmt;
 
 /// A running process calls [`FreezeDetector::heartbeat`] at least this often.
@@ -19,7 +20,7 @@ const MAX_HEARTBEAT_GAP_MS: u64 = HEARTBEAT_MS * 3 / 2;
 /// A reading of both of a node's clocks.
 #[derive(Clone, Copy, Default)]
 pub struct Now {
-    pub wall_ms: u64,
+    pub wall: WallTime,
     pub uptime_ms: u64,
 }
 
@@ -53,10 +54,9 @@ impl std::error::Error for Frozen {}
 /// because a frozen process may read the last message much later.
 #[derive(Clone, Copy)]
 pub(crate) struct LastReplicaSync {
-    /// By our uptime, which never jumps. `None` if there was no such exchange yet.
-    uptime_ms: Option<u64>,
-    /// By the wall clock, which also runs while the machine is suspended.
-    wall_ms: u64,
+    /// By our uptime, which never jumps, and by the wall clock, which also runs while the machine
+    /// is suspended. `None` if there was no such exchange yet.
+    began: Option<Now>,
     /// The shortest tombstone TTL in the group as of that exchange. The other pods may go by it
     /// during our absence, whatever our own is.
     pub(super) shortest_ttl_ms: u64,
@@ -64,25 +64,23 @@ pub(crate) struct LastReplicaSync {
 
 impl LastReplicaSync {
     pub fn never(shortest_ttl_ms: u64) -> Self {
-        Self { uptime_ms: None, wall_ms: 0, shortest_ttl_ms }
+        Self { began: None, shortest_ttl_ms }
     }
 
     /// Records a complete exchange. Concurrent exchanges may end in any order.
-    pub fn record(&mut self, began_at_uptime_ms: u64, began_at_wall_ms: u64) {
-        let is_latest = self.uptime_ms.is_none_or(|last_ms| last_ms <= began_at_uptime_ms);
-        if is_latest {
-            *self =
-                Self { uptime_ms: Some(began_at_uptime_ms), wall_ms: began_at_wall_ms, ..*self };
+    pub fn record(&mut self, began: Now) {
+        if self.began.is_none_or(|last| last.uptime_ms <= began.uptime_ms) {
+            self.began = Some(began);
         }
     }
 
     /// Whether no exchange was completed within half of the tombstone TTL. It is enough that one of
     /// the two clocks says so, since a false alarm does no harm.
     pub fn is_isolated(self, now: Now) -> bool {
-        let Some(began_at_uptime_ms) = self.uptime_ms else { return true };
+        let Some(began) = self.began else { return true };
 
-        let by_uptime_ms = now.uptime_ms.saturating_sub(began_at_uptime_ms);
-        let by_wall_clock_ms = now.wall_ms.saturating_sub(self.wall_ms);
+        let by_uptime_ms = now.uptime_ms.saturating_sub(began.uptime_ms);
+        let by_wall_clock_ms = now.wall.ms_since(began.wall);
         let passed_ms = by_uptime_ms.max(by_wall_clock_ms);
         passed_ms > self.shortest_ttl_ms / 2
     }
@@ -133,7 +131,7 @@ mod tests {
     const TTL_MS: u64 = 100;
 
     fn at(uptime_ms: u64, wall_ms: u64) -> Now {
-        Now { wall_ms, uptime_ms }
+        Now { wall: WallTime::from_unix_ms(wall_ms), uptime_ms }
     }
 
     #[test]
@@ -141,7 +139,7 @@ mod tests {
         let mut last = LastReplicaSync::never(TTL_MS);
         assert!(last.is_isolated(at(5, 0)), "it never had a peer");
 
-        last.record(1_000, 0);
+        last.record(at(1_000, 0));
         assert!(!last.is_isolated(at(1_050, 0)));
         assert!(last.is_isolated(at(1_051, 0)));
         assert!(!last.is_isolated(at(999, 0)), "another thread read the clock later");
@@ -150,23 +148,23 @@ mod tests {
     #[test]
     fn an_exchange_that_began_before_an_isolation_does_not_end_it() {
         let mut last = LastReplicaSync::never(TTL_MS);
-        last.record(1_000, 0);
-        last.record(1_010, 0);
-        last.record(1_005, 0);
+        last.record(at(1_000, 0));
+        last.record(at(1_010, 0));
+        last.record(at(1_005, 0));
         assert!(!last.is_isolated(at(1_060, 0)), "the latest counts, whichever ends last");
         assert!(last.is_isolated(at(9_000, 0)));
 
-        last.record(1_011, 0);
+        last.record(at(1_011, 0));
         assert!(last.is_isolated(at(9_000, 0)), "its last message was only read now");
 
-        last.record(8_999, 0);
+        last.record(at(8_999, 0));
         assert!(!last.is_isolated(at(9_000, 0)));
     }
 
     #[test]
     fn a_machine_that_was_suspended_is_isolated() {
         let mut last = LastReplicaSync::never(TTL_MS);
-        last.record(1_000, 70_000);
+        last.record(at(1_000, 70_000));
 
         assert!(!last.is_isolated(at(1_001, 70_050)));
         assert!(last.is_isolated(at(1_001, 70_051)));

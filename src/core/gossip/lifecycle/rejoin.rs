@@ -272,7 +272,8 @@ impl Rejoin {
             || summary.verified.counts_as_complete;
         let is_in_touch = keeps_in_touch && peer_kind != PeerKind::Bystander;
         if is_in_touch {
-            self.last_replica_sync.record(summary.began_at_uptime_ms, summary.began_at_wall_ms);
+            let began = Now { wall: summary.began_at_wall, uptime_ms: summary.began_at_uptime_ms };
+            self.last_replica_sync.record(began);
             self.last_replica_sync.shortest_ttl_ms =
                 members.tombstone_ttls.shortest_ms(self.settings.tombstone_ttl_ms);
         }
@@ -283,8 +284,8 @@ impl Rejoin {
         let is_present = match &mut self.state {
             State::Rejoining(attempt) => {
                 let availability = ReportAvailability::of(members, sole_member_window, peer_kind);
-                attempt.record_exchange(members, availability, peer_kind, summary)
-                    == RejoinStatus::Over
+                let status = attempt.record_exchange(members, availability, peer_kind, summary);
+                status == RejoinStatus::Over
             }
             State::Present { .. } => true,
             // A new node counts as isolated until a call of its own has succeeded. A call to a
@@ -467,10 +468,8 @@ impl RejoinAttempt {
 
         // No pod waits for a guest's old values, so a guest withholds them until it has all
         // deletion reports.
-        if !summary.is_conclusive()
-            && availability != ReportAvailability::PodsUnknown
-            && !summary.is_guest
-        {
+        let are_pods_known = availability != ReportAvailability::PodsUnknown;
+        if !summary.is_conclusive() && are_pods_known && !summary.is_guest {
             self.first_incomplete_ms.get_or_insert(began_ms);
         }
     }

@@ -3,7 +3,7 @@
 
 use super::group;
 use super::members::Members;
-use crate::core::store::Store;
+use crate::core::store::{Store, WallTime};
 
 /// Clocks that differ by this much are reported.
 pub const CLOCK_WARNING_MS: u64 = 60_000;
@@ -31,7 +31,7 @@ pub enum ClockFault {
 impl ClockFault {
     /// The fault to mend first, if there is any. A wrong clock comes before the versions that it
     /// has caused.
-    pub fn find(members: &Members, store: &Store, wall_ms: u64) -> Option<Self> {
+    pub fn find(members: &Members, store: &Store, wall: WallTime) -> Option<Self> {
         let offset_ms = group::listed_clock_offset_ms(members);
         if offset_ms >= CLOCK_WARNING_MS {
             return Some(Self::ListedPeer { offset_ms });
@@ -46,13 +46,13 @@ impl ClockFault {
             }
         }
 
-        let ahead_ms = store.newest_version().ms().saturating_sub(wall_ms);
+        let own_time = wall.uncorrected();
+        let ahead_ms = store.newest_version().timestamp().ms_since(own_time);
         if ahead_ms >= CLOCK_WARNING_MS {
             return Some(Self::OwnVersions { ahead_ms });
         }
 
-        let ahead_ms =
-            store.proof.watermarks.latest_within_reach_ms(wall_ms)?.saturating_sub(wall_ms);
+        let ahead_ms = store.proof.watermarks.latest_within_reach(own_time)?.ms_since(own_time);
         (ahead_ms >= CLOCK_WARNING_MS).then_some(Self::EarlyExpiry { ahead_ms })
     }
 }

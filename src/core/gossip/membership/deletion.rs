@@ -71,9 +71,8 @@ impl Deletion {
         wall: WallTime,
         observer: Observer<'_>,
     ) -> Result<(), Put> {
-        let has_arrived = |&index: &usize| {
-            self.is_missing[index] && store.has_stored_value(&keys[index], wall.ms)
-        };
+        let has_arrived =
+            |&index: &usize| self.is_missing[index] && store.has_stored_value(&keys[index], wall);
         let arrived: Vec<usize> = (0..keys.len()).filter(has_arrived).collect();
 
         let arrived_keys: Vec<&String> = arrived.iter().map(|&index| &keys[index]).collect();

@@ -1,6 +1,6 @@
 //! The events that other threads send to the scheduler, such as the outcome of an exchange.
 
-use crate::core::exchange::Summary;
+use crate::core::exchange::{Counted, Summary};
 use crate::core::gossip::membership::Failure;
 use std::net::SocketAddr;
 
@@ -67,15 +67,13 @@ pub enum Outcome {
 impl Outcome {
     /// The outcome of an exchange that did not fail.
     pub fn of(summary: &Summary) -> Self {
+        let Counted { given, taken, .. } = summary.counted;
+
         match summary.claimed.node {
-            Some(_) if summary.is_complete() => {
-                Self::Complete { moved_records: summary.counted.given > 0 }
-            }
+            Some(_) if summary.is_complete() => Self::Complete { moved_records: given > 0 },
             // Retrying at once would not make room in a full store.
             Some(_) if summary.is_either_side_full() => Self::Complete { moved_records: false },
-            _ => Self::Incomplete {
-                moved_records: summary.counted.given + summary.counted.taken > 0,
-            },
+            _ => Self::Incomplete { moved_records: given + taken > 0 },
         }
     }
 

@@ -121,10 +121,7 @@ impl Rounds {
 
     fn begin(&mut self, members: &Members, now_ms: u64) {
         let next_in_ms = self.plan(members, now_ms);
-        debug_assert!(
-            self.interval_ms >= self.base_interval_ms,
-            "the backoff only slows the rounds"
-        );
+        debug_assert!(self.interval_ms >= self.base_interval_ms, "a backoff only slows rounds");
 
         self.due_ms = now_ms + next_in_ms;
         self.tries_left = MAX_TRIES;

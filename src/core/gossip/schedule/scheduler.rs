@@ -129,9 +129,7 @@ impl Scheduler {
             Event::Repair(height) => outbox.repair(height),
             Event::Ended(peer, result) => self.handle_end(peer, result, members, outbox, now_ms),
             Event::ClockWasSet => self.rounds.reset_idle_backoff(now_ms),
-            Event::Refused(peer) if members.is_listed(peer) => {
-                self.rounds.reset_idle_backoff(now_ms)
-            }
+            Event::Refused(by) if members.is_listed(by) => self.rounds.reset_idle_backoff(now_ms),
             Event::Refused(_) => members.discovery.refresh_soon(now_ms),
         }
     }
@@ -443,11 +441,10 @@ fn rebuild_tree(members: &Members, outbox: &mut Outbox) {
 
     // The tree is built around our own address. If we do not know that address, no peer uses us
     // as a forwarder, so our tree need not fit theirs and any address can stand in.
-    let own_ring_address = members.discovery.own_ring_address().or(peers.first().copied());
+    let own_address = members.discovery.own_ring_address().or(peers.first().copied());
     let may_forward = |peer: &SocketAddr| members.get(*peer).is_some_and(Member::may_forward);
-    outbox.set_branches(
-        own_ring_address.map(|own| branches(own, &peers, &may_forward)).unwrap_or_default(),
-    );
+    let branches = own_address.map(|own| branches(own, &peers, &may_forward));
+    outbox.set_branches(branches.unwrap_or_default());
 }
 
 /// Asks every member in turn, again and again, for as long as there is a [`SyncDemand`].

@@ -12,29 +12,30 @@ use crate::core::store::entry::Entry;
 use crate::core::store::proof::Checkpoint;
 use crate::core::store::quota::restorable_bytes;
 use crate::core::store::recent_updates::RecentUpdates;
+use crate::core::store::time::{Timestamp, WallTime};
 use crate::core::store::version::Version;
 
 impl Store {
     /// Merges a record from disk.
-    pub(crate) fn restore(&mut self, record: Entry, wall_ms: u64) -> Merged {
-        let record = self.note_arrival(record, wall_ms);
-        if self.is_due_tombstone(&record, wall_ms) {
-            self.note_only_on_disk(&record, wall_ms);
+    pub(crate) fn restore(&mut self, record: Entry, wall: WallTime) -> Merged {
+        let record = self.note_arrival(record, wall);
+        if self.is_due_tombstone(&record, wall) {
+            self.note_only_on_disk(&record, wall);
         }
-        self.store_if_newer(record, wall_ms, restorable_bytes(self.limits.max_store_bytes))
+        self.store_if_newer(record, wall, restorable_bytes(self.limits.max_store_bytes))
     }
 
     /// Notes that the files hold this record of a key that the store has dropped.
-    pub(crate) fn note_only_on_disk(&mut self, record: &Entry, wall_ms: u64) {
-        let purge_horizon_ms = self.peer_clocks.purge_horizon_ms(wall_ms);
-        let is_revivable = !record.is_ephemeral() || record.precedes_expiry(purge_horizon_ms);
+    pub(crate) fn note_only_on_disk(&mut self, record: &Entry, wall: WallTime) {
+        let purge_horizon = self.peer_clocks.purge_horizon(wall);
+        let is_revivable = !record.is_ephemeral() || record.precedes_expiry(purge_horizon);
         self.dirty.note_dropped(record, is_revivable);
     }
 
-    /// Repeats the purges that the journal's writer had made by `horizon_ms`. That time comes from
+    /// Repeats the purges that the journal's writer had made by `horizon`. That time comes from
     /// the journal, since our own clock may be wrong after a reboot.
-    pub(crate) fn replay_purges(&mut self, horizon_ms: u64, was_out_of_touch: bool) {
-        while self.purge_due(horizon_ms, was_out_of_touch) > 0 {}
+    pub(crate) fn replay_purges(&mut self, horizon: Timestamp, was_out_of_touch: bool) {
+        while self.purge_due(horizon, was_out_of_touch) > 0 {}
 
         // The journal's writer also purged dispensable tombstones early whenever it was above its
         // quota.
@@ -84,7 +85,7 @@ impl Store {
 
     /// Ends a restore, and moves the clock past the `newest` restored version. The writer's clock
     /// stands in for our wall clock, which may still show 1970 after a reboot.
-    pub(crate) fn finish_restore(&mut self, writer_clock_ms: u64, newest: Option<Version>) {
+    pub(crate) fn finish_restore(&mut self, writer_time: Timestamp, newest: Option<Version>) {
         // What came from disk need not be pushed to peers, or saved again.
         self.recent_updates = RecentUpdates::default();
         self.proof.mark_saved();
@@ -93,7 +94,7 @@ impl Store {
         self.expiry.lose_touch();
 
         if let Some(newest) = newest {
-            self.clock.observe(newest, writer_clock_ms);
+            self.clock.observe(newest, writer_time);
         }
     }
 

@@ -123,7 +123,7 @@ impl Group<'_> {
         let expired = live_before - self.simulator.nodes[board].store.live();
         add_counts(self.tally, [("values expired by a fast clock", expired as u64)]);
 
-        let board_ms = self.simulator.wall_ms(board);
+        let board_ms = self.simulator.wall(board).unix_ms();
         let expiries = self.expiries_ms.values().copied().filter(|&ms| ms <= board_ms);
         self.expired_early_up_to_ms = expiries.max();
     }

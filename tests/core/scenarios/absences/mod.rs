@@ -17,7 +17,7 @@ use crate::simulator::{Settings, Simulator};
 use crate::support::sized;
 use fastrand::Rng;
 use gossip_sidecar::internals::core::gossip::ReplicaCount;
-use gossip_sidecar::internals::core::store::MAX_VECTOR_ITEMS;
+use gossip_sidecar::internals::core::store::{MAX_VECTOR_ITEMS, WallTime};
 use guests::Guest;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,8 +88,8 @@ impl Group<'_> {
 
     /// Whether the key has so long to live that all pods can still be made to agree on it.
     fn is_far_from_expiry(&self, key: &str) -> bool {
-        let soon_ms = self.simulator.true_time_ms() + 2_000;
-        self.expiries_ms.get(key).is_none_or(|&expires_ms| soon_ms < expires_ms)
+        let soon_ms = self.simulator.true_time().unix_ms() + 2_000;
+        self.expiries_ms.get(key).is_none_or(|&expires_at| soon_ms < expires_at)
     }
 
     fn any_present(&mut self) -> usize {
@@ -100,11 +100,12 @@ impl Group<'_> {
     fn run_for(&mut self, us: u64) {
         let has_no_excuse = |key: &&String| !self.excused.contains_key(*key);
         self.simulator.run_with_disks(&mut self.disks, us, |simulator| {
-            let now_ms = simulator.true_time_ms();
+            let now_ms = simulator.true_time().unix_ms();
             for &node in &self.present {
                 let pod = &simulator.nodes[node];
                 let mut must_stay_deleted = self.deleted.iter().filter(has_no_excuse);
-                let back = must_stay_deleted.find(|key| pod.store.has_stored_value(key, now_ms));
+                let back = must_stay_deleted
+                    .find(|key| pod.store.has_stored_value(key, WallTime::from_unix_ms(now_ms)));
                 let absent = &self.absent;
                 assert_eq!(back, None, "a deleted key is back at {node}; absent: {absent:?}");
             }
@@ -147,8 +148,8 @@ impl Group<'_> {
         self.simulator.put_for(node, &key, b"value", ttl_ms);
 
         let entry = self.simulator.nodes[node].store.entry(&key).expect("it was just written");
-        if let Some(expires_ms) = entry.value_expires_ms() {
-            self.expiries_ms.insert(key.clone(), expires_ms);
+        if let Some(expires_at) = entry.value_expiry() {
+            self.expiries_ms.insert(key.clone(), expires_at.unix_ms());
         }
         self.live.insert(key.clone());
         key
@@ -231,7 +232,7 @@ impl Group<'_> {
             self.simulator.run_for(5_000);
 
             let is_below_watermark =
-                |&expires_ms: &u64| Some(expires_ms) <= self.expired_early_up_to_ms;
+                |&expires_at: &u64| Some(expires_at) <= self.expired_early_up_to_ms;
             if self.expiries_ms.get(key).is_some_and(is_below_watermark) {
                 self.excused.entry(key.clone()).or_insert(Excuse::FastClock);
             }
@@ -384,10 +385,10 @@ impl Group<'_> {
         assert_eq!(lost, None, "a live key is lost");
 
         // Only a key that expires about now may have a tombstone.
-        let long_ago_ms = self.simulator.true_time_ms() - 2 * TOMBSTONE_TTL_US / 1000;
+        let long_ago_ms = self.simulator.true_time().unix_ms() - 2 * TOMBSTONE_TTL_US / 1000;
         for key in self.simulator.expected().keys().filter(|key| !pod.has_value(key)) {
-            let expires_ms = self.expiries_ms.get(key);
-            let is_expiring = expires_ms > Some(&long_ago_ms) && !self.is_far_from_expiry(key);
+            let expires_at = self.expiries_ms.get(key);
+            let is_expiring = expires_at > Some(&long_ago_ms) && !self.is_far_from_expiry(key);
             assert!(is_expiring, "the tombstone of {key} is still there");
         }
 

@@ -89,14 +89,10 @@ impl Process {
 
     /// Records what any exchange shows, whoever opened it.
     pub(super) fn record_exchange(&mut self, summary: &Summary, now_ms: u64) {
-        debug_assert_eq!(
-            summary.claimed.node,
-            Some(self.node),
-            "the exchange was with this process"
-        );
+        let Summary { counted, claimed, verified, .. } = summary;
+        debug_assert_eq!(claimed.node, Some(self.node), "the exchange was with this process");
 
-        let has_moved_nothing =
-            summary.counted.given == 0 && summary.counted.taken == 0 && summary.counted.purged == 0;
+        let has_moved_nothing = counted.given == 0 && counted.taken == 0 && counted.purged == 0;
         let since_ms = self.incomplete_since_ms().unwrap_or(now_ms);
         self.comparison = match (summary.is_complete(), has_moved_nothing) {
             (true, true) => Comparison::Equal,
@@ -106,46 +102,46 @@ impl Process {
         };
 
         self.exchanged_at_ms = now_ms;
-        self.clock_offset_ms = summary.verified.clock_offset_ms.or(self.clock_offset_ms);
-        self.is_draining |= summary.claimed.is_draining;
+        self.clock_offset_ms = verified.clock_offset_ms.or(self.clock_offset_ms);
+        self.is_draining |= claimed.is_draining;
 
         if summary.is_complete() {
             self.known_revision = self.known_revision.max(summary.revision);
         }
-        if self.found_no_difference() && summary.verified.has_seen_current_revision {
+        if self.found_no_difference() && verified.has_seen_current_revision {
             self.equal_revision = summary.revision;
         }
     }
 
     /// Records what only an exchange that we opened can show. `call` is its number.
     pub(super) fn record_response(&mut self, call: u64, summary: &Summary, now_ms: u64) {
+        let Summary { counted, claimed, verified, .. } = summary;
+
         self.responded_ms = now_ms;
         self.map_status = summary.map_status_of_peer();
-        self.is_full = summary.claimed.is_full;
-        self.ttl_source = summary.claimed.ttl_source;
-        self.larger_peer_size = summary.verified.larger_peer_size;
-        self.too_small_at = summary
-            .verified
-            .is_peer_too_small
-            .then_some(SyncPoint { call, revision: summary.revision });
-        self.has_given_all = summary.verified.has_all_of_peer;
+        self.is_full = claimed.is_full;
+        self.ttl_source = claimed.ttl_source;
+        self.larger_peer_size = verified.larger_peer_size;
+        self.too_small_at =
+            verified.is_peer_too_small.then_some(SyncPoint { call, revision: summary.revision });
+        self.has_given_all = verified.has_all_of_peer;
         self.knows_of_our_drain |= summary.has_said_draining;
 
-        if summary.claimed.map_status.is_some() {
+        if claimed.map_status.is_some() {
             self.release = Release::Current;
         } else if self.release == Release::Unknown && summary.push != PushAgreement::Undecided {
             self.release = Release::Earlier;
         }
-        if let Some(uptime_ms) = summary.claimed.uptime_ms {
+        if let Some(uptime_ms) = claimed.uptime_ms {
             self.is_younger = Some(uptime_ms <= summary.began_at_uptime_ms);
         }
 
-        if summary.verified.has_all_of_peer {
+        if verified.has_all_of_peer {
             self.fetched_call = self.fetched_call.max(call);
         }
-        if summary.verified.is_confirmed_by_peer {
+        if verified.is_confirmed_by_peer {
             self.confirmed_revision = self.confirmed_revision.max(summary.revision);
-        } else if summary.claimed.is_full && summary.counted.given == 0 {
+        } else if claimed.is_full && counted.given == 0 {
             self.filled_revision = self.filled_revision.max(summary.revision);
         }
     }
