@@ -152,7 +152,7 @@ pub(super) fn parse_hash(word: &[u8]) -> Option<u64> {
     parse_hex(word, HASH_DIGITS)
 }
 
-/// Unix milliseconds before [`Timestamp::END_OF_TIME`].
+/// A timestamp before [`Timestamp::END_OF_TIME`].
 pub(super) fn parse_timestamp(word: &[u8]) -> Option<Timestamp> {
     let time = Timestamp::from_unix_ms(parse_hex(word, TIME_DIGITS)?);
     (time < Timestamp::END_OF_TIME).then_some(time)
