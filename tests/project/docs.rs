@@ -118,6 +118,35 @@ fn the_path_of_a_put_names_functions_that_exist() {
     }
 }
 
+/// The texts of a picture that are set as code.
+fn code_in_picture(svg: &str) -> Vec<&str> {
+    let texts = svg.lines().filter(|line| line.contains("<text class=\"code"));
+    texts.filter_map(|line| line.split_once('>')?.1.strip_suffix("</text>")).collect()
+}
+
+#[test]
+fn the_picture_of_an_exchange_shows_a_golden_transcript() {
+    let transcript = include_str!("../core/golden/one-key-each-way.txt");
+    let said: Vec<&str> =
+        transcript.lines().filter_map(|line| Some(line.split_once("  ")?.1)).collect();
+
+    assert_eq!(code_in_picture(include_str!("../../docs/internals/exchange.svg")), said);
+}
+
+#[test]
+fn the_pictures_name_states_and_threads_that_exist() {
+    let source = text_below(&root().join("src"));
+    let states = code_in_picture(include_str!("../../docs/internals/lifecycle.svg"));
+    let threads_and_locks = code_in_picture(include_str!("../../docs/threads.svg"));
+    assert!(states.len() > 5 && threads_and_locks.len() > 5);
+
+    for name in states.into_iter().chain(threads_and_locks) {
+        let spellings =
+            [format!("Phase::{name}"), format!("struct {name} "), format!("\"{name}\"")];
+        assert!(spellings.iter().any(|spelling| source.contains(spelling)), "{name}");
+    }
+}
+
 #[test]
 fn the_version_is_the_same_everywhere() {
     let current = env!("CARGO_PKG_VERSION");
@@ -176,13 +205,14 @@ fn named_versions(text: &str) -> Vec<&str> {
 
 #[test]
 fn links_lead_to_files_and_headings_that_exist() {
-    let pages = ["", "deploy", "docs", "docs/internals"].into_iter().flat_map(|folder| {
+    let pages = ["", "deploy", "docs", "docs/internals", "tests"].into_iter().flat_map(|folder| {
         let files = fs::read_dir(root().join(folder)).unwrap().map(|file| file.unwrap().path());
         files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
     });
 
     let mut links = 0;
-    for page in pages {
+    // The other pages in `bench` are templates, whose links lead from `docs`.
+    for page in pages.chain([root().join("bench/README.md")]) {
         let text = fs::read_to_string(&page).unwrap();
         for target in local_link_targets(&text) {
             assert_target_exists(&page, target);
