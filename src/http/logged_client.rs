@@ -3,6 +3,10 @@
 //!
 //! Only the pod that receives a request knows the client. So that pod logs the change, and its
 //! peers do not.
+//!
+//! These lines are a key's only history: the store, the protocol and the disk keep none. A write
+//! shows its old and new entry to an observer under the store's lock, and the observer queues the
+//! line.
 
 use crate::api::access::Credential;
 use crate::api::change_line::describe;

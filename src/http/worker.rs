@@ -7,6 +7,9 @@
 //! Sessions with long-running work wait in a queue, the *backlog*. Between two time slices, the
 //! worker serves all other sessions. So a short request waits for about one long request, however
 //! many long ones are queued.
+//!
+//! Only a busy worker checks whether a request is long, so this fairness costs an idle worker
+//! nothing.
 
 use crate::http::acceptor::{ClientAcceptor, FIRST_LISTENER_TOKEN, report_near_limit};
 use crate::http::connection::Buffers;

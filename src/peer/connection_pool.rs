@@ -1,4 +1,8 @@
 //! The connection pool: idle connections that this node has opened to peers, and keeps for reuse.
+//!
+//! Connections are pooled because a handshake and a thread cost more than an exchange. Pushes and
+//! exchanges share one connection. That saves a thread for each peer, and keeps an exchange from
+//! overtaking pushes and sending the same records again.
 
 use crate::core::exchange::{PushSupport, STALL_MS};
 use crate::core::gossip::LinkStatus;

@@ -11,6 +11,9 @@
 //!
 //! A *payload* is encrypted into a *message*, and to *open* a message is to decrypt it. A *frame*
 //! is a message on the wire, with its length prefix.
+//!
+//! All pods share one key, since any member may write anything anyway, and one Secret is easy to
+//! rotate. Encryption is a layer of the connection, so the core does not see it.
 
 use crate::node::{Key, KeyRing, Primitives};
 use snow::params::{

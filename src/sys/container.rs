@@ -1,7 +1,8 @@
 //! Reads the container's memory limit and usage from its cgroup (version 1 or 2).
 //!
 //! The limit may change while the process runs. The usage includes memory that our own budget
-//! cannot limit: responses that clients leave unread on Unix sockets.
+//! cannot limit: responses that clients leave unread on Unix sockets. The kernel keeps those bytes
+//! even after we have closed the socket.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;

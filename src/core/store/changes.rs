@@ -3,6 +3,9 @@
 //! The store numbers its changes. A watcher notes the current number and reads the map. Later it
 //! asks for the changes since that number, or to be woken at the next change. So the watcher misses
 //! no change that happens between its read and its wait.
+//!
+//! All watchers share one log. A feed has only a position in that log and no queue of its own, so a
+//! slow client costs no memory.
 
 use super::change_log::{Change, ChangeKind, ChangeLog, Scope};
 use super::entry::Entry;

@@ -8,6 +8,9 @@
 //!
 //! Only lasting gaps trigger a compaction. The next entry of about the same size fills a gap, so
 //! keys that come and go at a steady rate cause no copying.
+//!
+//! The static binary keeps musl's allocator. dlmalloc is as fast, but does not return the memory
+//! that a large purge has freed.
 
 use super::digest::SHARDS;
 use super::entry::OWN_MAPPING_BYTES;

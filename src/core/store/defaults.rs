@@ -2,6 +2,9 @@
 //!
 //! Defaults come from the configuration, are replaced as a whole, and are never sent to peers. A
 //! default's version is a hash of its content, and is older than the version of any write.
+//!
+//! A default is an [`Entry`] that is kept outside the shards. So readers need no special case, and
+//! a default cannot leak into an exchange.
 
 use super::digest::key_hash;
 use super::entry::Entry;

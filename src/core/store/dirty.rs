@@ -12,6 +12,9 @@
 //! On a shared volume one pod writes the files, and the other pods are *followers*. A follower
 //! makes the same walk but writes nothing. It reads the saving pod's files, and confirms each
 //! flushing entry that it finds there, by clearing the flushing bit.
+//!
+//! So every pod keeps dirty bits, and the age of its oldest dirty entry reveals a hanging disk, a
+//! stale lock and a partitioned saver alike.
 
 use super::digest::{Item, SHARDS};
 use super::entry::{Entry, EntryState};

@@ -3,7 +3,8 @@
 //!
 //! The list is divided into *groups*, so that inserting a range moves only a few other ranges. Each
 //! range and each group keeps the digest of its values. The digest of all keys with some prefix is
-//! then the sum of a few such digests.
+//! then the sum of a few such digests. So the `ETag` of a long list is computed from its ranges
+//! rather than from its keys.
 
 use super::digest::Digest;
 use super::shards::Handle;

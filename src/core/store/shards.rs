@@ -3,6 +3,9 @@
 //! The first two hex digits of a key's hash select one of 256 *shards*, each a table with its own
 //! digest. The third digit selects one of the shard's 16 *slices*. Entries remember that digit, so
 //! a slice can be scanned without reading the keys of the other slices.
+//!
+//! Only the whole store and the shards keep digests. The digest of a part of a shard is computed on
+//! demand, so digests need no memory per entry.
 
 use super::compaction::Compaction;
 use super::digest::{Bucket, Digest, Item, SHARD_DEPTH, SHARDS, bits_below, digit_at};
