@@ -1,4 +1,8 @@
-"""Throughput and latency of HTTP requests, measured with wrk."""
+"""Throughput and latency of HTTP requests, measured with wrk.
+
+`requests` also measures values of 10 and 100 kB. For a GET of those, "nginx, file" sends a file as large as the value. For a PUT,
+nginx discards the value. The sidecar's GET copies the value once, so that it can release the lock before it sends.
+"""
 
 import collections
 import contextlib

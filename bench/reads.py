@@ -35,7 +35,10 @@ class Server(NamedTuple):
 
 
 def prefixes(options: argparse.Namespace) -> Iterator[Sample]:
-    """The CPU time for a few keys, each time at another place of the map, and after writes to other keys."""
+    """The CPU time for a few keys, each time at another place of the map, and after writes to other keys.
+
+    The figure for a feed includes opening its connection.
+    """
     with Processes() as processes:
         sidecars = {name: systems.sidecars(processes, binary, 1) for name, binary in options.binaries.items()}
         servers = [sidecar(name, process, ip) for name, ((process,), (ip,)) in sidecars.items()]

@@ -1,6 +1,14 @@
 """Measures every operation with today's binary and with each released one in turn, and names what has become more costly.
 
 operations.py lists what is measured, and ratios.py compares the results. wear.py does both for the bytes written to disk.
+
+The run fails if a response has the wrong status, if no operation takes a route of docs/openapi.yaml, or if a ratio exceeds the limit.
+The versions take turns in rounds of short runs, and a ratio is the median of the rounds' ratios. If noise might explain a ratio over
+the limit, the operation gets more rounds on new pods.
+
+The CPU time is that of all three sidecars, until they have replicated the run's writes. The time is the run's duration without the load
+generator's CPU time. Both are divided by the number of operations. Everything shares one core, which steadies the figures, but hides
+contention between cores.
 """
 
 import argparse

@@ -1,4 +1,8 @@
-"""What further workers cost, and what waiting clients cost a write that does not concern them."""
+"""What further workers cost, and what waiting clients cost a write that does not concern them.
+
+The figures are ratios of CPU time per request: four HTTP threads against one, and with waiting clients against none. The four
+threads share the cores with the clients and two peers.
+"""
 
 import argparse
 import statistics
