@@ -63,7 +63,9 @@ impl History {
     }
 
     /// Whether the journal with this history is older than `snapshot`, which it was not written
-    /// for.
+    /// for. It is if the snapshot's writer continues the journal's last writer, or has had all of
+    /// that writer's revisions. If neither continues the other but they have met, their clocks
+    /// decide. Any other journal counts as newer.
     pub fn precedes(&self, snapshot: &Self) -> bool {
         // Without a finished save, the journal has nothing that counted as saved.
         let Some(last) = self.writers.first() else { return true };

@@ -28,7 +28,7 @@ const MAX_BATCHES_AT_ONCE: usize = 16;
 const BATCH_MS: u64 = 4;
 
 /// A *flood* of writes, which are then sent in batches, begins with more updates than this within
-/// [`BATCH_MS`].
+/// [`BATCH_MS`]. A batch has only the last value of each key.
 const FLOOD_BEGINS_ABOVE: u64 = 12;
 
 /// A flood ends with at most this many. With a single threshold, a client that is slowed down by

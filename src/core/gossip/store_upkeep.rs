@@ -104,6 +104,9 @@ fn clock_voters(members: &Members) -> impl Iterator<Item = &Member> {
 /// A guest's clock does not count, or any Job could shift the expiry of a single replica's keys.
 /// A join gives no vote either: a pod that was killed would vote beside its replacement, which
 /// may have the same wrong clock.
+///
+/// A guest does count its own clock. So beside a single replica, a slow guest gives its writes too
+/// short a TTL.
 fn has_vote(members: &Members, member: &Member) -> bool {
     member.is_listed() || !(member.is_guest() || members.has_only_joined(member.address))
 }

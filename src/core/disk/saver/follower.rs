@@ -5,6 +5,10 @@
 //! Instead it tails the other pods' files, and confirms each entry that it finds there as flushed.
 //! So the follower trusts neither the lock nor gossip, and works beside a saving pod of any
 //! release.
+//!
+//! A heartbeat is checked only after 30 to 60 s, and not at all if its TTL is at most 30 s. If two
+//! pods that cannot reach each other have room for only one pair of files, they replace each
+//! other's files, and each write can take the follower's whole wait.
 
 use super::host::{SaveReason, SaverHost};
 use crate::core::disk::contents::only_records;

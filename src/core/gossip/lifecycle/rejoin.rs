@@ -81,7 +81,8 @@ struct RejoinAttempt {
     /// The newest version from before the absence; `None` once the deletion reports are in.
     withholds_up_to: Option<Version>,
     /// What was confirmed before the absence. An entry that one peer confirms during the rejoin may
-    /// not have reached a second peer yet, and must not count as deleted there.
+    /// not have reached a second peer yet, and must not count as deleted there. And a virtual
+    /// machine that was reverted uses the same revisions twice, for other changes.
     confirmed_up_to: Option<Version>,
     is_from_file: bool,
     first_exchange_ms: Option<u64>,
@@ -467,7 +468,8 @@ impl RejoinAttempt {
         self.last_exchange_ms = began_ms;
 
         // No pod waits for a guest's old values, so a guest withholds them until it has all
-        // deletion reports.
+        // deletion reports. Otherwise it would carry the stale keys of a pod that is cut off to the
+        // group. The price is that its writes with `replicas` get 504 meanwhile.
         let are_pods_known = availability != ReportAvailability::PodsUnknown;
         if !summary.is_conclusive() && are_pods_known && !summary.is_guest {
             self.first_incomplete_ms.get_or_insert(began_ms);

@@ -85,7 +85,7 @@ impl SoleMemberWindow {
 
     /// Whether there is no other pod that could need this node's tombstones, or give a deletion
     /// report. A single DNS answer does not show that: it may be wrong, or the only peer may be
-    /// restarting.
+    /// restarting. A list of plain addresses cannot be out of date, and counts at once.
     pub fn may_purge_alone(&self, members: &Members) -> bool {
         let discovery = &members.discovery;
         let lone_for_ms = self.0.as_ref().map_or(0, |ms| ms.end() - ms.start());

@@ -10,6 +10,30 @@
 //! 2. The second follows on the same connection, and so after that record. It fetches any such
 //!    write. It also names the pods that the peer has recorded by then, so of two pods that join at
 //!    the same time, at least one learns of the other.
+//!
+//! A Job without `GUEST` joins like a pod. So a new pod's clock and tombstone TTL count only once
+//! DNS lists the pod, or is evidently out of date.
+//!
+//! The join has these known limits:
+//!
+//! - A join that takes more than a second goes on while the pod serves.
+//! - If the first call between two pods is lost, their writes can skip each other until the next
+//!   call, a second or two later.
+//! - A write whose pod stops, or is cut off, in the middle of a join can reach the new pod only
+//!   with the next round.
+//! - A peer names 48 pods, and remembers 64 new ones. In a larger group, or with a larger surge,
+//!   two new pods may not meet before DNS lists them.
+//! - A new pod that is killed delays writes by one failed call, and one that cannot be called, as
+//!   behind NAT, by three. While DNS lists many pods that have drained, such a call can queue
+//!   behind the calls to those pods, and the write gets 504.
+//! - Pods that have booted beside a dead pod withhold their keys from their first new peer for up
+//!   to 5 s. Their writes can get 504 meanwhile.
+//! - After a quick rollout, a second DNS server may list a pod whose drain no running pod has seen.
+//!   Until that cache expires, the pod counts as unreachable: `replicas=ready` gets 504, and a
+//!   drain to a single pod runs out of time.
+//! - If each address in a cached answer is that of a starting or a dead pod, the starting pods take
+//!   themselves for a new group. If the other pods stop before the two sides meet, the map is lost.
+//!   That has been seen with a DNS cache on each machine, and without `AWAIT_REPLACEMENT`.
 
 use super::member::Member;
 use crate::core::exchange::Summary;
