@@ -56,7 +56,7 @@ def check_turns(name, node, binaries, options=()):
         expected = {key: value for key, value in (expected | changes).items() if value is not None}
 
         run(OLD, [*mirror_arguments(node, reference), "--once", *options])
-        # As docs/UPGRADING.md says for a roll-back.
+        # As CHANGELOG.md says for a roll-back.
         if binary == OLD and turn > 1 and not HAS_REAL_SUBFOLDERS:
             shutil.rmtree(shared / "folder")
         code, _, complaint = run(binary, [*mirror_arguments(node, shared), "--once", *options])

@@ -91,7 +91,7 @@ for wrong in 'rolout status' 'apply --kustomise .' 'rollout status deployment/ot
     check $? "a mistake is noticed: kubectl $wrong"
 done
 
-for page in "$root/README.md" "$root/deploy/README.md" "$root"/docs/*.md "$root"/docs/internals/*.md; do
+for page in "$root/README.md" "$root/CHANGELOG.md" "$root/deploy/README.md" "$root"/docs/*.md "$root"/docs/internals/*.md; do
     name=$(tr / - <<<"${page#"$root"/}")
     # A file for each kustomization, and one script with all of the page's blocks that use kubectl or docker.
     awk -v to="$scratch/blocks/$name" '

@@ -50,7 +50,7 @@ def upgrade_after_an_undo(group, flags):
     refusal = group.try_kubectl("apply", "-k", ".", *flags).stderr
     group.check("more than 1 handler type" in refusal, "the upgrade is refused", refusal)
 
-    way_out = block("docs/UPGRADING.md", '"readinessProbe": null')
+    way_out = block("CHANGELOG.md", '"readinessProbe": null')
     group.shell(way_out.replace("kubectl apply", " ".join(["kubectl apply", *flags])))
     group.await_roll_out()
     check_version(group, VERSION)
