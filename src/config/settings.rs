@@ -180,8 +180,8 @@ pub const SETTINGS: [Setting; 37] = [
     Setting {
         name: "SNAPSHOT_INTERVAL",
         default: "30s",
-        help: "how often keys with a short ttl are saved to disk; if set, all writes are saved \
-               only so often",
+        help: "how often changes are saved to disk; if unset, every second, but short-lived keys \
+               every 30 s",
     },
     // Timeouts and logging.
     Setting {
@@ -193,8 +193,8 @@ pub const SETTINGS: [Setting; 37] = [
     Setting {
         name: "READY_TIMEOUT",
         default: "10s",
-        help: "how long a new pod waits for the map before it is ready anyway; if unset, it may \
-               wait longer",
+        help: "time until a new pod starts without the map; if unset, 10 s, or more if other pods \
+               may have it",
     },
     Setting {
         name: "DRAIN_TIMEOUT",
