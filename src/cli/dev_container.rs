@@ -11,6 +11,9 @@ pub const DEV_PORT: &str = "4747";
 
 /// The names by which other containers reach this one. With this variable the default command is
 /// `dev`, open to the network. It is no argument, since GitHub Actions pass none to a service.
+///
+/// The names are added to `ALLOWED_HOSTS`, `CLIENT_BIND` defaults to all addresses, and
+/// `CLIENT_INSECURE` to `true`. A browser's cross-origin requests are still refused.
 pub const DEV_HOST: &str = "GOSSIP_SIDECAR_DEV_HOST";
 
 pub fn dev_host() -> Option<String> {

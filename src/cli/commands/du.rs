@@ -3,6 +3,9 @@
 //! The sidecar sends the keys in sorted order, so the keys of a folder arrive together and `du`
 //! counts one folder at a time. `du` remembers only the largest folders, because under `kubectl
 //! exec` a command shares the sidecar's memory limit.
+//!
+//! The keys are read a page at a time, so under writes the sums are not those of one instant. The
+//! deleted keys come from `/stats`, and include expired ones that are still remembered.
 
 use super::scan::scan;
 use crate::api::listing::folder_of;

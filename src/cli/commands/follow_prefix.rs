@@ -8,7 +8,8 @@
 //! sidecar says that it may lack keys, the follower *keeps* the keys that it no longer finds: it
 //! does not report them as deleted, and does not replace their values by defaults. A key stops
 //! being kept once the sidecar has a written value for the key, or a tombstone. Nothing is kept if
-//! all keys have come from this very sidecar, which has not restarted since.
+//! all keys have come from this very sidecar, which has not restarted since. The kept keys go
+//! once the sidecar claims the map, and reaches a peer or is listed as the only pod.
 
 use super::follow::LongPoller;
 use super::scan::{JsonLine, Reader, scan, visit_lines};

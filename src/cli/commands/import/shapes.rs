@@ -3,6 +3,7 @@
 //! - a record, such as `{"key":"a","value":"1"}`, or an array of records;
 //! - a plain object, whose members are the keys: `{"a":"1"}`;
 //! - a Kubernetes ConfigMap;
+//! - with `--from consul`, the output of `consul kv export`, or an array for `consul kv import`;
 //! - with `--from etcd`, the output of `etcdctl get -w json`.
 
 use super::wrappers::{WRAPPER_WARNING, has_wrapper};

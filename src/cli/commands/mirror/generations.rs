@@ -12,7 +12,9 @@
 //! for a batch grows only with the files that change, and staging touches no published file. The
 //! mirror writes a new version of a file into the staged tree, in place of the link. To publish,
 //! the mirror points `..data` at the staged tree, and then moves the new version to its home. So a
-//! file's real path stays the same, which matters to programs that cache resolved paths.
+//! file's real path stays the same, which matters to programs that cache resolved paths. The
+//! exception is some 20 ms after each change of the file. PHP can cache the other path for two
+//! minutes if it looks just then, which only plain files rule out.
 //!
 //! The link `..data` alone decides which tree is published. [`Generations::open`] rebuilds
 //! everything else from that link, so the process may be killed at any moment.

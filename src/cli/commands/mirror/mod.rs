@@ -3,7 +3,11 @@
 //!
 //! The mirror stages each change in a hidden subfolder as the change arrives. Once no key has
 //! changed for `--settle` (a debounce), the mirror checks the staged changes, publishes them
-//! together as one *batch*, and tells the program to reload.
+//! together as one *batch*, and tells the program to reload. Keys that another pod wrote with one
+//! request normally arrive within that time, and so share a batch.
+//!
+//! As process 1 of a container, the mirror waits for the processes that its commands leave behind.
+//! It passes no signals on to them.
 
 mod files;
 mod folder;

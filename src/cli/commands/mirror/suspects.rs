@@ -13,7 +13,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// Each watch holds its folder's inode in memory.
+/// Each watch holds its folder's inode in memory. A folder takes four, or one with plain files.
 const MAX_WATCHES: usize = 4096;
 
 /// inotify misses what another machine does on a network volume. So all files are suspects now and

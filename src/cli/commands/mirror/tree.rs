@@ -28,7 +28,8 @@ const MAX_NAME_BYTES: usize = 1024;
 /// Removing a tree takes a file descriptor for each level.
 const MAX_PARTS: usize = 32;
 
-/// The permissions of files, from `--file-mode`. Without it, the umask decides.
+/// The permissions of files, from `--file-mode`. Without it, the umask decides. The mode also
+/// applies to the files and subfolders that are there. `DIR` gets it only when it is created.
 #[derive(Clone, Copy)]
 pub struct FileMode(pub Option<u32>);
 
