@@ -186,7 +186,8 @@ impl Worker {
         self.runnable.clear();
     }
 
-    /// Lets the sessions that have waited longest do long work, for one [`LONG_WORK_BUDGET`] in all.
+    /// Lets the sessions that have waited longest do long work, for one [`LONG_WORK_BUDGET`] in
+    /// all.
     fn run_backlog(&mut self) {
         if self.backlog.is_empty() {
             return;

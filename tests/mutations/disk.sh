@@ -17,7 +17,7 @@ journal "the new snapshot lacks its last batches" disk/saver/writer.rs 'Some(sna
 journal "the version vector is read after the records" disk/saver/own_files.rs 'save.add_seen(self);' \
     'host.with_store(&mut |store, _| save.seen = store.vector_including_self()); save.add_seen(self);'
 journal "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false'
-journal "expired values are replayed" disk/restore.rs '(progress.purged_until,' '(progress.purged_until.min(0),'
+journal "expired values are replayed" disk/restore.rs '(progress.purged_until,' '(progress.purged_until.min(Timestamp::BEGINNING),'
 journal "another's snapshot goes unnoticed" disk/saver/own_files.rs 'if !self.pair.is_unchanged(volume) {' 'if false {'
 journal "a failed append forgets its entries" disk/saver/own_files.rs 'host.abort_flush(save.cursor);' ''
 journal "a failed snapshot forgets its entries" disk/saver/writer.rs 'self.host.abort_flush(flushing);' 'drop(flushing);'

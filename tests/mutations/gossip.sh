@@ -185,15 +185,15 @@ mutation "a refused caller is not looked up" src/core/gossip/schedule/scheduler.
 mutation "truncated answers do not add up" src/core/gossip/membership/discovery.rs \
     'if coverage != Coverage::Complete {' 'if coverage == Coverage::Empty {' --test core_tests scenarios::convergence::shuffled
 mutation "rest: a node rests although nobody calls it" src/core/gossip/schedule/rounds.rs \
-    'is_called && group' '(is_called || true) && group' --test core_tests scenarios::rest
+    'is_called && group' '(is_called || true) && group' --test core_tests scenarios::idle
 mutation "rest: rounds form no ring" src/core/gossip/schedule/rounds.rs \
-    'self.cycle.extend(successor);' '' --test core_tests scenarios::rest
+    'self.cycle.extend(successor);' '' --test core_tests scenarios::idle
 mutation "rest: the interval outgrows the tombstones" src/core/gossip/schedule/rounds.rs \
-    'ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'ttl_ms' --test core_tests scenarios::rest
+    'ttl_ms / MIN_ROUNDS_PER_TOMBSTONE_TTL' 'ttl_ms' --test core_tests scenarios::idle
 news "a slow forwarder stays" gossip/membership/member/tree_role.rs ' && !self.is_slow' ''
 news "the rounds of a large group leave the ring" gossip/schedule/rounds.rs 'self.has_map_changed && self.is_in_order' 'self.has_map_changed && self.is_in_order && false'
 mutation "a node rests before it has seen every peer" src/core/gossip/membership/member/process.rs \
-    'self.equal_revision == revision' 'self.equal_revision <= revision' --test core_tests scenarios::rest
+    'self.equal_revision == revision' 'self.equal_revision <= revision' --test core_tests scenarios::idle
 mutation "a node that has been alone purges for ever" src/core/gossip/store_upkeep.rs \
     'store.expiry.note_others_listed();' '' --test core_tests isolation::a_node_that_has_been_alone
 returning "a node that was cut off asks nobody first" gossip/lifecycle/rejoin.rs 'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)'

@@ -34,7 +34,7 @@ mishap "a reverted process vouches for receipts that it has forgotten" src/core/
 mishap "the receipts of a reverted process count" src/core/store/proof.rs 'if was_reverted {' 'if was_reverted && false {'
 mishap "the ETag of a list ignores the keys" src/core/store/sorted_index.rs 'entry.hash() ^ ' ''
 mutation "expiry: a tombstone's age counts from the write" src/core/store/expiry.rs \
-    'if now < self.legacy_until' 'if true' --test core_tests exchange::versions
+    'if horizon < self.legacy_until' 'if true' --test core_tests exchange::versions
 expiry "no value is ephemeral" src/core/store/map.rs 'outlasts_current && self' 'false && outlasts_current && self'
 expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs \
     'EntryState::Expired { .. } => false' 'EntryState::Expired { .. } => true'

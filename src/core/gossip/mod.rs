@@ -7,7 +7,8 @@
 //! its store, and all threads share it under one lock. The [`GossipLoop`] runs the [`Scheduler`],
 //! and pushes fresh writes to peers.
 //!
-//! Throughout this folder, time is the uptime of the process in milliseconds.
+//! In this folder `now_ms` is the uptime of the process. Waits go by it, and only
+//! `lifecycle/isolation.rs` also times one by the wall clock.
 
 mod membership;
 mod schedule;

@@ -47,9 +47,10 @@ impl Clock {
         Some(version)
     }
 
-    /// Moves the clock forward to a version from another node, but not far beyond `now`.
-    pub fn observe(&mut self, seen: Version, now: Timestamp) {
-        let bound = time_at(now.saturating_add(MAX_CLOCK_LEAD_MS));
+    /// Moves the clock forward to a version from another node, but not far beyond `anchor`: our
+    /// own wall clock, or after a restore that of the files' writer.
+    pub fn observe(&mut self, seen: Version, anchor: Timestamp) {
+        let bound = time_at(anchor.saturating_add(MAX_CLOCK_LEAD_MS));
         self.last = self.last.max(seen.time.min(bound));
     }
 
@@ -84,6 +85,8 @@ mod tests {
     use proptest::prelude::*;
     use std::time::Duration;
 
+    const LAST_VALID_MS: u64 = Timestamp::LAST_VALID.unix_ms();
+
     fn wall(unix_ms: u64) -> WallTime {
         WallTime::from_unix_ms(unix_ms)
     }
@@ -97,10 +100,11 @@ mod tests {
 
         #[test]
         fn a_write_beats_what_its_writer_knew(
-            walls in prop::collection::vec(0..Timestamp::LAST_VALID.unix_ms(), 1..20),
-            current in prop::option::of((0..Timestamp::LAST_VALID.unix_ms(), any::<u16>(), any::<u32>())),
+            walls in prop::collection::vec(0..LAST_VALID_MS, 1..20),
+            current in prop::option::of((0..LAST_VALID_MS, any::<u16>(), any::<u32>())),
         ) {
-            let current = current.map(|(ms, fraction, node)| Version::new(timestamp(ms), fraction, node));
+            let current =
+                current.map(|(ms, fraction, node)| Version::new(timestamp(ms), fraction, node));
             let mut clock = Clock::new(7);
             let mut previous = None;
 

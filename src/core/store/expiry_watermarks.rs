@@ -106,12 +106,16 @@ mod tests {
         assert_eq!(watermarks.latest_within_reach(IN_2027), Some(IN_2027));
     }
 
+    fn any_expiry() -> impl Strategy<Value = Timestamp> {
+        (1..Timestamp::END_OF_TIME.unix_ms()).prop_map(Timestamp::from_unix_ms)
+    }
+
     proptest! {
         #![proptest_config(crate::fixed_seed(64))]
 
         #[test]
         fn no_removal_is_forgotten_wherever_it_was_recorded(
-            removals in prop::collection::vec(((1..Timestamp::END_OF_TIME.unix_ms()).prop_map(Timestamp::from_unix_ms), any::<bool>()), 1..300),
+            removals in prop::collection::vec((any_expiry(), any::<bool>()), 1..300),
         ) {
             let mut ours = ExpiryWatermarks::default();
             let mut theirs = ExpiryWatermarks::default();

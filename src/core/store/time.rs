@@ -1,14 +1,16 @@
-//! The two clocks that count from 1970, each with a type of its own, so that neither can be passed
+//! The kinds of time. The two that count from 1970 have a type each, so that neither can be passed
 //! for the other or compared with it.
 //!
-//! - A [`WallTime`] is a reading of one machine's clock, which may be wrong and may jump.
-//! - A [`Timestamp`] is a time that all nodes share: the date of a version, an expiry, a purge
-//!   horizon, a watermark, or the [cluster time](super::peer_clocks) with which they are compared.
+//! | in the code           | what it is                            | what it decides             |
+//! |-----------------------|---------------------------------------|-----------------------------|
+//! | `wall: WallTime`      | one machine's clock                   | nothing by itself           |
+//! | `now: Timestamp`      | the cluster time                      | what readers see as expired |
+//! | `horizon: Timestamp`  | the cluster time, less while in doubt | what may be purged          |
+//! | `version.timestamp()` | the writer's hybrid logical clock     | which write wins            |
+//! | `…_ms: u64`           | the uptime of the process, or a span  | when a wait ends            |
 //!
-//! A bare number whose name ends in `_ms` is neither. It is an uptime of this process, or a span.
-//!
-//! There are two ways from the wall clock to a timestamp. [`Store::cluster_time`] corrects the clock
-//! by those of the peers, and decides what has expired. [`WallTime::uncorrected`] does not.
+//! There are two ways from the wall clock to a timestamp. [`Store::cluster_time`] corrects the
+//! clock by those of the peers, and decides what has expired. [`WallTime::uncorrected`] does not.
 //!
 //! [`Store::cluster_time`]: super::Store::cluster_time
 
@@ -21,7 +23,8 @@ pub(super) const FRACTION_BITS: u32 = 16;
 
 const NANOS_PER_MS: u64 = 1_000_000;
 
-/// A time that all nodes share, in Unix milliseconds.
+/// A time that all nodes share, in Unix milliseconds: the [cluster time](super::peer_clocks), the
+/// date of a version, an expiry, a purge horizon or a watermark.
 ///
 /// The wall clock has to be corrected before it is compared with an entry's expiry:
 ///
@@ -99,8 +102,8 @@ impl fmt::LowerHex for Timestamp {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WallTime {
     unix_ms: u64,
-    /// The rest, in steps of 2^-16 ms, which only versions use. Pods on one machine share a clock, so
-    /// with this precision a write beats one that another pod acknowledged microseconds earlier.
+    /// The rest, in steps of 2^-16 ms, which only versions use. Pods on one machine share a clock,
+    /// so with this precision a write beats one that another pod acknowledged microseconds earlier.
     pub(super) fraction: u16,
 }
 

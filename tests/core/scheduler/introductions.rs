@@ -1,7 +1,7 @@
 //! Which unlisted addresses are contacted, and which are named to others.
 
 use super::pod::Pod;
-use super::{OWN, idle_pod};
+use super::{OWN, started_pod};
 use crate::simulator::addresses::{to_address, to_numbers};
 use gossip_sidecar::internals::core::exchange::{Claimed, Summary};
 use gossip_sidecar::internals::core::gossip::Action;
@@ -93,7 +93,7 @@ fn a_pod_that_has_yet_to_join_contacts_named_pods_even_if_its_dns_answer_seems_r
 
 #[test]
 fn a_node_that_is_not_joining_keeps_named_pods_for_its_drain() {
-    let mut pod = idle_pod(1);
+    let mut pod = started_pod(1);
     pod.members.introduce(to_address(7), 0);
     assert_eq!(pod.peers(), [1]);
 

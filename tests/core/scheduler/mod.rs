@@ -45,7 +45,7 @@ struct Call {
 }
 
 /// A scheduler that knows its own address and `count` peers, and has finished its first round.
-fn idle_pod(count: u32) -> Pod {
+fn started_pod(count: u32) -> Pod {
     let mut pod = Pod::new(HOUR_MS, 1);
     pod.set_own_address(OWN);
     pod.set_peers((1..=count).collect(), 0);

@@ -2,7 +2,7 @@
 
 use super::pod::Pod;
 use super::{
-    HOUR_MS, KNEW_IT, MOVED_NOTHING, MOVED_SOME, calls_at, calls_until, idle_pod, peers, sorted,
+    HOUR_MS, KNEW_IT, MOVED_NOTHING, MOVED_SOME, calls_at, calls_until, peers, sorted, started_pod,
 };
 
 #[test]
@@ -25,7 +25,7 @@ fn a_peer_that_always_has_more_is_not_asked_for_ever() {
 #[test]
 fn a_large_map_is_fetched_without_a_wait_for_rounds() {
     const EXCHANGES: usize = 300;
-    let mut pod = idle_pod(1);
+    let mut pod = started_pod(1);
     pod.repair_all();
 
     let mut left = EXCHANGES;
@@ -42,7 +42,7 @@ fn a_large_map_is_fetched_without_a_wait_for_rounds() {
 
 #[test]
 fn deliveries_come_before_a_peer_that_has_more() {
-    let mut pod = idle_pod(7);
+    let mut pod = started_pod(7);
     pod.repair_all();
     let calls = calls_at(&mut pod, 1, |call| match call.peer {
         4 => MOVED_NOTHING,
@@ -55,6 +55,6 @@ fn deliveries_come_before_a_peer_that_has_more() {
 
 #[test]
 fn an_hour_without_writes_costs_nothing_but_rounds() {
-    let mut pod = idle_pod(100);
+    let mut pod = started_pod(100);
     assert!(calls_until(&mut pod, 1, HOUR_MS / 2, |_| KNEW_IT).is_empty());
 }

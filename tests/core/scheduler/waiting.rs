@@ -2,7 +2,7 @@
 //! drains.
 
 use super::pod::Pod;
-use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, idle_pod, open_next, peers, sorted};
+use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, open_next, peers, sorted, started_pod};
 use gossip_sidecar::internals::core::exchange::{PushAgreement, Summary};
 use gossip_sidecar::internals::core::gossip::{Outcome, SyncDemand};
 
@@ -12,7 +12,7 @@ fn everyone(count: u32) -> Vec<u32> {
 
 /// An idle pod to which no peer is a newcomer.
 fn familiar_pod(count: u32) -> Pod {
-    let mut pod = idle_pod(count);
+    let mut pod = started_pod(count);
     for peer in everyone(count) {
         pod.exchange_ended(peer, KNEW_IT, 0);
     }

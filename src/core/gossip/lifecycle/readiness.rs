@@ -24,6 +24,9 @@
 //! | Ready    | none: it has the map for good                                       |          |
 //! | any      | the drain begins: the readiness probe fails from now on             | the same |
 //!
+//! A full peer may have only a part of the map, so `GossipState::record_call` decides whether a
+//! call has fetched the map.
+//!
 //! (†) Not while a peer refuses a Starting node or has outgrown it. Such a peer postpones the
 //! timeout, until it has been silent for three timeouts.
 //!
@@ -529,7 +532,8 @@ impl Lifecycle {
         self.phase > Phase::Loading
     }
 
-    /// Whether the node has become ready, even if it is draining by now.
+    /// Whether the node has become ready, even if it is draining by now. The readiness probe asks
+    /// [`Self::not_ready_reason`] instead.
     pub fn is_ready(&self) -> bool {
         self.phase >= Phase::AwaitingFreshDns
     }

@@ -758,8 +758,8 @@ impl Members {
         member.health.has_responded_since(self.newcomer_response)
     }
 
-    /// The addresses that keep this node from being idle: those that are untried, failing or draining,
-    /// or whose map may differ.
+    /// The addresses that keep this node from being idle: those that are untried, failing or
+    /// draining, or whose map may differ.
     pub(crate) fn unsettled(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.members.iter().filter(|member| !self.is_settled(member)).map(|member| member.address)
     }

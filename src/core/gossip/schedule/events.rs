@@ -58,7 +58,8 @@ pub enum Outcome {
     },
     /// The peer is at its connection limit.
     Busy,
-    /// The peer could not be reached, or the exchange broke off.
+    /// The peer could not be reached, or the exchange broke off. Only the scheduler makes this
+    /// outcome, from the [`Failure`] in an [`Event::Ended`].
     Failed,
     /// The address is our own.
     OwnAddress,

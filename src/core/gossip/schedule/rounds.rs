@@ -26,7 +26,8 @@ const MAX_TRIES: u32 = 3;
 /// out, since it is not closed if their lists of peers differ.
 const CYCLE_EVERY_ROUNDS: u32 = 8;
 
-/// Rounds without a write before the backoff begins. They catch any pushes that it has missed.
+/// The rounds between a [reset](Rounds::reset_idle_backoff) and the beginning of the backoff. They
+/// catch any pushes that the node has missed.
 const QUIET_ROUNDS: u32 = 5;
 
 /// The longest idle interval: well below the 60 s for which an idle connection is kept.
@@ -272,7 +273,7 @@ impl Rounds {
         self.reset_idle_backoff(now_ms);
     }
 
-    /// An exchange has failed, or has found something to repair.
+    /// An exchange has found something to repair, or has not taken place as planned.
     pub fn note_failure_or_repair(&mut self, now_ms: u64) {
         self.is_in_order = false;
         self.reset_idle_backoff(now_ms);

@@ -86,7 +86,8 @@ impl Scheduler {
         }
     }
 
-    /// Lets the interval grow while the map is idle, but never so far that the node would count as isolated.
+    /// Lets the interval grow while the map is idle, but never so far that the node would count as
+    /// isolated.
     pub fn enable_idle_backoff(&mut self, tombstone_ttl_ms: u64) {
         self.rounds.enable_idle_backoff(tombstone_ttl_ms);
     }

@@ -59,7 +59,8 @@ pub struct Group {
     ready_us: BTreeMap<usize, u64>,
     /// Whether a pod has drained beside one that was silent for no reason that it could know.
     may_drain_in_vain: bool,
-    /// The drains in which a guest has waited for a dead pod. They are no pod's, and need no excuse.
+    /// The drains in which a guest has waited for a dead pod. They are no pod's, and need no
+    /// excuse.
     pub guest_drain_timeouts: u64,
     /// When a Job last started that the pods cannot tell from a new pod.
     pub unknown_job_us: Option<u64>,

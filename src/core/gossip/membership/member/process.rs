@@ -33,7 +33,8 @@ pub struct Process {
     pub ttl_source: Option<TtlSource>,
     /// See [`Verified::larger_peer_size`](crate::core::exchange::Verified::larger_peer_size).
     pub larger_peer_size: Option<Size>,
-    /// Our last successful call, if it found the process [too small](crate::core::exchange::Verified::is_peer_too_small).
+    /// Our last successful call, if it found the process
+    /// [too small](crate::core::exchange::Verified::is_peer_too_small).
     pub too_small_at: Option<SyncPoint>,
     /// Whether our last successful call brought us everything that the process had.
     pub has_given_all: bool,

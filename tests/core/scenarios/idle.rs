@@ -3,7 +3,7 @@
 use super::SECOND_US;
 use crate::simulator::{Settings, Simulator};
 
-fn rested(settings: Settings) -> Simulator {
+fn idle_cluster(settings: Settings) -> Simulator {
     let mut simulator = Simulator::new(Settings { starts_ready: false, ..settings });
     simulator.put(0, "older", b"something");
     simulator.run_for(180 * SECOND_US);
@@ -34,7 +34,7 @@ fn cost(simulator: &mut Simulator) -> Cost {
 #[test]
 fn at_rest_a_node_looks_up_and_calls_every_30_s_on_a_pooled_connection() {
     for nodes in [2, 3, 40] {
-        let cost = cost(&mut rested(Settings { nodes, ..Settings::default() }));
+        let cost = cost(&mut idle_cluster(Settings { nodes, ..Settings::default() }));
         println!("{nodes} nodes: {cost:?}");
         assert!(
             matches!(cost, Cost { calls: 20..=24, connections: 0..=3, look_ups: 20 }),
@@ -46,14 +46,14 @@ fn at_rest_a_node_looks_up_and_calls_every_30_s_on_a_pooled_connection() {
 #[test]
 fn a_short_tombstone_ttl_limits_the_interval() {
     let Cost { calls, .. } =
-        cost(&mut rested(Settings { tombstone_ttl_ms: 40_000, ..Settings::default() }));
+        cost(&mut idle_cluster(Settings { tombstone_ttl_ms: 40_000, ..Settings::default() }));
     assert!((150..175).contains(&calls), "{calls}");
 }
 
 #[test]
 fn a_write_into_a_partition_arrives_within_seconds_of_its_end() {
     for seed in 0..10 {
-        let mut simulator = rested(Settings { seed, ..Settings::default() });
+        let mut simulator = idle_cluster(Settings { seed, ..Settings::default() });
         simulator.partition(&[0]);
         simulator.put(0, "key", b"value");
         simulator.run_for((20 + 10 * seed) * SECOND_US);
@@ -67,7 +67,7 @@ fn a_write_into_a_partition_arrives_within_seconds_of_its_end() {
 #[test]
 fn a_dead_node_is_noticed_within_one_interval() {
     for seed in 0..10 {
-        let mut simulator = rested(Settings { seed, nodes: 8, ..Settings::default() });
+        let mut simulator = idle_cluster(Settings { seed, nodes: 8, ..Settings::default() });
         simulator.kill(3);
         simulator.run_for(35 * SECOND_US);
         assert!(simulator.counters.unreachable > 0, "seed {seed}");
@@ -76,7 +76,7 @@ fn a_dead_node_is_noticed_within_one_interval() {
 
 #[test]
 fn a_node_that_nobody_can_call_keeps_polling() {
-    let mut simulator = rested(Settings::default());
+    let mut simulator = idle_cluster(Settings::default());
     simulator.partition_one_way(&[0, 1]);
     simulator.run_for(120 * SECOND_US);
 
@@ -88,7 +88,7 @@ fn a_node_that_nobody_can_call_keeps_polling() {
 #[test]
 fn no_node_rests_before_it_has_seen_the_last_revision_of_every_peer() {
     for seed in 0..10 {
-        let mut simulator = rested(Settings { seed, nodes: 10, ..Settings::default() });
+        let mut simulator = idle_cluster(Settings { seed, nodes: 10, ..Settings::default() });
         for number in 0..100 {
             simulator.put(number % 10, &format!("key {number}"), b"");
         }
