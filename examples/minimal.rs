@@ -1,10 +1,12 @@
-//! The whole design in one file: a real node, which forms a group with its own kind or with sidecars.
+//! The whole design in one file: a real node, which forms a group with its own kind or with
+//! sidecars.
 //!
-//! A pool of threads serves the map over HTTP, from a hash map behind a mutex. Every second, another
-//! thread looks the peers up in DNS, picks one at random, and runs a blocking *push-pull exchange*
-//! with it: the two nodes compare hashes of their maps, and send each other the entries that differ.
-//! For each key, both keep the entry with the greater version: the time of the write, and then the
-//! writer's id. This file has the threads and sockets. The rules are those of the sidecar's core.
+//! A pool of threads serves the map over HTTP, from a hash map behind a mutex. Every second,
+//! another thread looks the peers up in DNS, picks one at random, and runs a blocking *push-pull
+//! exchange* with it: the two nodes compare hashes of their maps, and send each other the entries
+//! that differ. For each key, both keep the entry with the greater version: the time of the write,
+//! and then the writer's id. This file has the threads and sockets. The rules are those of the
+//! sidecar's core.
 //!
 //! ```sh
 //! cargo build --example minimal
@@ -21,8 +23,8 @@
 //! Deploy the sidecar, not this file. The sidecar pushes a write to its peers in a millisecond
 //! instead of waiting for a round. It adds the rest of the API, probes, metrics, snapshots,
 //! encryption, tokens, and limits on memory and connections. It also has its own HTTP server, since
-//! one bad request can crash `tiny_http`. For that reason this program serves HTTP on loopback only.
-//! It refuses to start with a setting for keys, tokens or snapshots.
+//! one bad request can crash `tiny_http`. For that reason this program serves HTTP on loopback
+//! only. It refuses to start with a setting for keys, tokens or snapshots.
 
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Next};
 use gossip_sidecar::internals::core::gossip::{
@@ -71,9 +73,9 @@ type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 struct Node {
     /// The hash map: each key's value and version. A deleted key leaves a *tombstone* for a day.
     store: Store,
-    /// The peers that DNS lists, and whether this node has copied the map yet. It also notices if the
-    /// node was away for so long that its peers may have dropped tombstones. The node then holds back
-    /// its old keys, and drops each key that a peer provably had and now lacks.
+    /// The peers that DNS lists, and whether this node has copied the map yet. It also notices if
+    /// the node was away for so long that its peers may have dropped tombstones. The node then
+    /// holds back its old keys, and drops each key that a peer provably had and now lacks.
     state: GossipState,
     /// Notices that the process was frozen.
     freeze_detector: FreezeDetector,
@@ -160,8 +162,8 @@ fn call(node: &Mutex<Node>, peer: SocketAddr) -> Result<()> {
         return Ok(());
     }
 
-    // The first exchange is in version 1 of the protocol, which every release speaks. The second, in
-    // the version that the peer has offered, brings the receipt that proves deletions later.
+    // The first exchange is in version 1 of the protocol, which every release speaks. The second,
+    // in the version that the peer has offered, brings the receipt that proves deletions later.
     let mut connection = BufReader::new(&tcp);
     let mut previous = None;
     for _ in 0..2 {
@@ -214,8 +216,8 @@ fn answer(node: &Mutex<Node>, tcp: &TcpStream, epoch: Epoch) -> Result<()> {
 /// > hello 1 default ID CLOCK COUNT HASH    the caller's hash of its whole map
 /// < row …                                  the hash differs: here are the hashes of 16 parts
 /// > list 1 …                               part 1 differs: here are my versions of its keys
-/// < put VERSION …                          an entry that the caller lacks, or has an older version of
-/// < done …
+/// < put VERSION …                          an entry that the caller lacks, or has an older version
+/// of < done …
 /// ```
 fn converse(
     node: &Mutex<Node>,
@@ -257,7 +259,8 @@ fn converse(
 }
 
 /// A gap between two heartbeats shows that the process was frozen, and begins a new *epoch*. Input
-/// from a connection of an earlier epoch is rejected, since its keys may have been deleted meanwhile.
+/// from a connection of an earlier epoch is rejected, since its keys may have been deleted
+/// meanwhile.
 fn notice_freezes(node: &Mutex<Node>) {
     loop {
         lock(node).heartbeat();
@@ -406,7 +409,8 @@ impl Node {
             return Err("CLUSTER must be a name of letters, digits and ._-".into());
         }
 
-        // Sidecars adopt a longer time from their peers, so a typo here would affect the whole group.
+        // Sidecars adopt a longer time from their peers, so a typo here would affect the whole
+        // group.
         let tombstone_ttl: humantime::Duration = setting("TOMBSTONE_TTL", "24h")?;
         if !(1..=366 * 86_400).contains(&tombstone_ttl.as_secs()) {
             return Err("TOMBSTONE_TTL must be from 1s to 366d".into());
