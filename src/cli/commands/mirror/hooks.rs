@@ -1,6 +1,6 @@
 //! The mirror's hooks: a check before a batch of changes is published, and reloads afterwards.
 //!
-//! The mirror logs a failed hook and retries it with exponential back-off (`--exec` only with
+//! The mirror logs a failed hook and retries it with exponential backoff (`--exec` only with
 //! `--retry`). With `--once`, a failed hook ends the mirror instead. One hook runs at a time, and
 //! the files do not change while a hook runs.
 
