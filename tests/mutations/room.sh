@@ -12,7 +12,7 @@ room_test() {
 # Shortcuts that seem to make room, and are wrong.
 room "shortcut: a tombstone stays until its value would have expired" store/expiry.rs 'if has_deadline &&' 'if horizon == Timestamp::INFINITY && has_deadline &&'
 room "shortcut: a pod evicts its oldest tombstones" store/expiry.rs \
-    'let ttl_waits = [' 'self.last_horizon += 1 << 32; let ttl_waits = ['
+    'let ttl_waits = [' 'self.last_horizon = self.last_horizon + (1 << 32); let ttl_waits = ['
 room "shortcut: a setting is forgotten once DNS omits its pod" gossip/membership/tombstone_ttls.rs \
     'departures.has_drained(stated.address, now_ms);' \
     'departures.has_drained(stated.address, now_ms) || !members.iter().any(|pod| pod.address == stated.address);'

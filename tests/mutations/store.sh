@@ -166,7 +166,7 @@ returning "a receipt covers what came later" store/proof.rs 'self.receipts.note_
 returning "an old tombstone voids the proof" store/map.rs 'if needs_confirmation {' 'if needs_confirmation || true {'
 mutation "short-lived pods displace those known for long" src/core/store/proof.rs 'self.seen.remove(EVICTION_INDEX);' 'self.seen.pop();' --lib proof::
 expiry "a deleted short-lived key leaves a lasting tombstone" src/core/store/map.rs 'ephemeral(true);' 'ephemeral(false);'
-expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start < self.confirmed_before' 'if start < u64::MAX'
+expiry "its tombstone waits for no peer" src/core/store/expiry.rs 'if start < self.confirmed_before' 'if start < Timestamp::INFINITY'
 
 clocks "a visitor's clock outlasts the visit" gossip/store_upkeep.rs 'store.peer_clocks.forget_visitors();' ''
 clocks "a visitor's clock outlasts its drain" gossip/store_upkeep.rs 'store.peer_clocks.forget_drained_visitors();' ''
