@@ -142,11 +142,12 @@ impl Inspection<'_> {
             ProblemKind::NotHeadless => self.not_headless(),
             ProblemKind::Refused => self.refused(),
             ProblemKind::KeysMissing => self.keys_missing(),
-            ProblemKind::PeersUnreachable => {
-                self.peers_unreachable().filter(|_| !self.is_link_slow())
+            ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
+            ProblemKind::Proxied if self.node.is_proxied.load(Relaxed) => {
+                Some(Symptom::Pending(describe_proxy()))
             }
-            ProblemKind::Proxied => self.proxied(),
-            ProblemKind::SlowLink => self.peers_unreachable().filter(|_| self.is_link_slow()),
+            ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
+            ProblemKind::PeersUnreachable | ProblemKind::Proxied | ProblemKind::SlowLink => None,
             ProblemKind::ClockOffset => self.clock_fault.map(describe_clock_fault),
             ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Symptom::Problem),
             ProblemKind::Full => self.full(),
@@ -258,10 +259,6 @@ impl Inspection<'_> {
 
     fn peers_unreachable(&self) -> Option<Symptom> {
         self.failing_peers("no exchange with", |member| !is_refusing(member))
-    }
-
-    fn proxied(&self) -> Option<Symptom> {
-        self.node.is_proxied.load(Relaxed).then(|| Symptom::Pending(describe_proxy()))
     }
 
     fn is_link_slow(&self) -> bool {
