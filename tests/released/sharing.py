@@ -20,10 +20,15 @@ def start(stack, binary, place, volume):
     return node
 
 
+def is_unfinished(file):
+    """A new snapshot and its journal are written under temporary names. A crash before the snapshot's renaming discards both."""
+    return ".tmp" in file.name or file.name.endswith(".journal-next")
+
+
 def is_saved(volume, key):
     for file in volume.iterdir():
         with contextlib.suppress(FileNotFoundError):
-            if ".tmp" not in file.name and key.encode() in file.read_bytes():
+            if not is_unfinished(file) and key.encode() in file.read_bytes():
                 return True
     return False
 
