@@ -43,6 +43,13 @@ fuzz() {
         -dict=$dictionary -artifact_prefix="artifacts/$target-" "corpus/$target" "seeds/$target" >"$logs/$target" 2>&1
 }
 
+# A CI machine is gone after its run, and libFuzzer itself prints only inputs of up to 255 bytes.
+print_input() {
+    local log=$1 input
+    input=$(sed -n 's/.*Test unit written to //p' "$log")
+    [ ! -f "$input" ] || echo "fuzz/$input in Base64: $(base64 --wrap=0 "$input")"
+}
+
 # All at the same time, since each uses one core.
 logs=$(mktemp -d)
 trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$logs"' EXIT
@@ -64,6 +71,7 @@ for target in "${targets[@]}"; do
         echo "=== $target"
         grep -a -A 3 'panicked at' "$logs/$target" # The backtrace may push it out of the tail.
         tail -n 40 "$logs/$target"
+        print_input "$logs/$target"
         failed=$((failed + 1))
     fi
 done
