@@ -75,7 +75,7 @@ pub fn assert_consistent(store: &Store) {
         if !entry.is_tombstone() {
             live += 1;
         }
-        due.extend(due_between(&entry));
+        due.extend(due_between(&entry, now));
     }
 
     assert_eq!(store.root(), root, "digest");
@@ -100,9 +100,9 @@ fn charged_value_bytes(entry: &Entry) -> u64 {
     }
 }
 
-/// The times at which the store may next look at an entry. This is a single instant, except for
-/// the tombstone of an expired value, whose age counts from its version or from its expiry.
-fn due_between(entry: &Entry) -> Option<RangeInclusive<Timestamp>> {
+/// The times at which the store may next look at an entry. Some tombstones have several waits. The
+/// store moves on to the next wait only when it purges, so a range covers them.
+fn due_between(entry: &Entry, now: Timestamp) -> Option<RangeInclusive<Timestamp>> {
     let exactly = |time: Timestamp| Some(time..=time);
     let written_at = entry.version.timestamp();
     // A tombstone is kept through the whole of its last millisecond, a value is not.
@@ -115,10 +115,24 @@ fn due_between(entry: &Entry) -> Option<RangeInclusive<Timestamp>> {
         EntryState::Expired { since } => {
             Some(after_ttl(written_at)..=after_ttl(since.max(written_at)))
         }
-        EntryState::EphemeralTombstone { value_expiry }
-        | EntryState::EarlyTombstone { value_expiry } => {
-            let grace_end = value_expiry.unwrap_or(written_at) + EPHEMERAL_GRACE_MS;
-            exactly(Timestamp::from_unix_ms(grace_end.unix_ms().next_multiple_of(1_000)))
+        EntryState::EphemeralTombstone { value_expiry } => {
+            exactly(after_grace(value_expiry.unwrap_or(written_at)))
+        }
+        EntryState::EarlyTombstone { value_expiry } => {
+            // The tombstone waits for the value's expiry, for the grace period, and then for the
+            // peers' confirmation. The tombstone TTL cuts each of these waits short.
+            let deadline = after_ttl(written_at);
+            let expiry = value_expiry.unwrap_or(written_at).min(deadline);
+            let grace_end = after_grace(expiry).min(deadline);
+
+            let next_end = [expiry, grace_end].into_iter().find(|&end| now < end);
+            Some(expiry..=next_end.unwrap_or(deadline))
         }
     }
+}
+
+/// Grace periods end together, at whole seconds.
+fn after_grace(expiry: Timestamp) -> Timestamp {
+    let end = expiry + EPHEMERAL_GRACE_MS;
+    Timestamp::from_unix_ms(end.unix_ms().next_multiple_of(1_000))
 }

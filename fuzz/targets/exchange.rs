@@ -248,6 +248,8 @@ fn assert_can_be_passed_on(ours: &mut Store, records: &[Entry]) {
         honest_exchange(&mut other, ours);
     }
 
+    // Early tombstones have waited for these exchanges, and no further peer needs them.
+    ours.expiry.note_alone();
     while ours.purge_expired(WALL) == MAX_PURGED_AT_ONCE {}
     let _ = other.purge_expired(WALL);
 
