@@ -43,7 +43,7 @@ fuzz() {
         -dict=$dictionary -artifact_prefix="artifacts/$target-" "corpus/$target" "seeds/$target" >"$logs/$target" 2>&1
 }
 
-# A CI machine is gone after its run, and libFuzzer itself prints only inputs of up to 255 bytes.
+# A CI machine is gone after its run, and libFuzzer itself prints only short inputs.
 print_input() {
     local log=$1 input
     input=$(sed -n 's/.*Test unit written to //p' "$log")

@@ -187,23 +187,33 @@ fn read_pushes(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry>
     records
 }
 
-/// Whether `entry` is `source` or its tombstone after expiry, ignoring the ephemeral flag.
+/// Whether `entry` is `source`, or a tombstone that a store may make of `source`. The ephemeral
+/// flag is ignored.
 fn stems_from(entry: &Entry, source: &Entry) -> bool {
+    let now = WALL.uncorrected();
     let mut source = source.clone().with_ephemeral(entry.is_ephemeral());
     if *entry == source {
         return true;
     }
-
-    // A `del` of protocol version 1 may stand for an expiry, and is then kept as one.
-    if source.is_tombstone() && *entry == source.to_tombstone_from(source.version.timestamp()) {
-        return true;
+    if source.has_value(now) {
+        return false;
     }
 
     // An expiry that no peer's clock backs leaves a tombstone just below the value.
     if entry.written_version() == source.version {
         source.version = entry.version;
     }
-    source.value_expiry().is_some_and(|ms| *entry == source.to_tombstone_from(ms))
+    let counts_from = |start| *entry == source.to_tombstone_from(start);
+
+    // The age of a tombstone that arrives late starts anew.
+    let written_at = source.version.timestamp();
+    let may_be_late = now.ms_since(written_at) > TOMBSTONE_TTL_MS / 2;
+    if may_be_late && counts_from(now) {
+        return true;
+    }
+
+    // A `del` may stand for an expiry, and is then kept as one that counts from its version.
+    counts_from(source.value_expiry().unwrap_or(written_at))
 }
 
 fn assert_nothing_lost_or_invented(
