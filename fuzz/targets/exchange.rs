@@ -200,7 +200,7 @@ fn stems_from(entry: &Entry, source: &Entry) -> bool {
     }
 
     // An expiry that no peer's clock backs leaves a tombstone just below the value.
-    if entry.written_version() == source.version {
+    if !source.is_tombstone() && entry.version == source.version.just_below() {
         source.version = entry.version;
     }
     let counts_from = |start| *entry == source.to_tombstone_from(start);
@@ -255,16 +255,19 @@ fn assert_can_be_passed_on(ours: &mut Store, records: &[Entry]) {
     let mut other = store(2);
     if !records.is_empty() {
         honest_exchange(&mut other, ours);
-        honest_exchange(&mut other, ours);
     }
 
-    // Early tombstones have waited for these exchanges, and no further peer needs them.
+    // Early tombstones have waited for that exchange, and no further peer needs them.
     ours.expiry.note_alone();
     while ours.purge_expired(WALL) == MAX_PURGED_AT_ONCE {}
     let _ = other.purge_expired(WALL);
-
     assert_consistent(ours);
-    assert!(records.is_empty() || other.root() == ours.root(), "the stores are not equal");
+
+    // The stores may have purged different tombstones, so they are compared after a further round.
+    if !records.is_empty() {
+        honest_exchange(&mut other, ours);
+        assert_eq!(other.root(), ours.root(), "the stores are not equal");
+    }
 }
 
 /// An exchange of two nodes that keep to the protocol, after which each has what the other had.
