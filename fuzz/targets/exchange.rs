@@ -253,21 +253,24 @@ fn assert_clock_is_sane(ours: &mut Store) {
 /// Whatever records we have accepted, an honest node can get them from us.
 fn assert_can_be_passed_on(ours: &mut Store, records: &[Entry]) {
     let mut other = store(2);
-    if !records.is_empty() {
-        honest_exchange(&mut other, ours);
+
+    // The stores may purge different tombstones in the first round. The second evens that out.
+    for _ in 0..2 {
+        if !records.is_empty() {
+            honest_exchange(&mut other, ours);
+        }
+        purge_what_is_due(ours);
+        purge_what_is_due(&mut other);
     }
 
-    // Early tombstones have waited for that exchange, and no further peer needs them.
-    ours.expiry.note_alone();
-    while ours.purge_expired(WALL) == MAX_PURGED_AT_ONCE {}
-    let _ = other.purge_expired(WALL);
     assert_consistent(ours);
+    assert!(records.is_empty() || other.root() == ours.root(), "the stores are not equal");
+}
 
-    // The stores may have purged different tombstones, so they are compared after a further round.
-    if !records.is_empty() {
-        honest_exchange(&mut other, ours);
-        assert_eq!(other.root(), ours.root(), "the stores are not equal");
-    }
+/// Purges as a node does whose peers have confirmed all its tombstones.
+fn purge_what_is_due(store: &mut Store) {
+    store.expiry.note_alone();
+    while store.purge_expired(WALL) == MAX_PURGED_AT_ONCE {}
 }
 
 /// An exchange of two nodes that keep to the protocol, after which each has what the other had.
