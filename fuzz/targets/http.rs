@@ -118,14 +118,21 @@ fn statuses(reply: &Reply, sent_head: bool) -> Vec<u16> {
         assert_eq!(header("Transfer-Encoding"), None, "only feeds are chunked");
         let length = header("Content-Length").map_or(0, |length| length.parse().expect("a number"));
         bytes = &bytes[start..];
-        // The response to a HEAD announces the length of a body, but has none.
-        let has_no_body = sent_head && (bytes.is_empty() || bytes.starts_with(b"HTTP/1.1 "));
+
+        // The response to a HEAD announces the length of a body, but has none. A stored value may
+        // look like the next response, so a body that fits is taken for one.
+        let body_fits = bytes.get(length..).is_some_and(is_between_responses);
+        let has_no_body = sent_head && !body_fits && is_between_responses(bytes);
         if !has_no_body {
             assert!(!reply.is_whole || bytes.len() >= length, "a body is truncated");
             bytes = &bytes[length.min(bytes.len())..];
         }
     }
     statuses
+}
+
+fn is_between_responses(rest: &[u8]) -> bool {
+    rest.is_empty() || rest.starts_with(b"HTTP/1.1 ")
 }
 
 /// Writes a new value, and reads it back.
