@@ -135,8 +135,9 @@ fn check_session(input: &[u8]) {
     let mut buffer = vec![0; MAX_MESSAGE_BYTES];
     let keys = vec![key(1), key(2)];
 
-    // Nothing that was not made with a key opens a session.
-    assert!(Session::respond(&keys, "blue", input, &mut buffer).is_err());
+    // Nothing that was not made with a key opens a session. The fuzzer can copy a genuine message
+    // from the comparisons below, so this responder has a key that no initiator here uses.
+    assert!(Session::respond(&vec![key(3)], "blue", input, &mut buffer).is_err());
 
     // The responder does not have key 0.
     let key_number = choices.next() % 3;
