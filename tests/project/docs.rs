@@ -4,7 +4,7 @@ use gossip_sidecar::internals::api::ProblemKind;
 use gossip_sidecar::internals::config::SETTINGS;
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const AUDIT: &str = include_str!("../../docs/internals/AUDIT.md");
 const PROBLEMS: &str = include_str!("../../docs/PROBLEMS.md");
@@ -147,6 +147,21 @@ fn the_pictures_name_states_and_threads_that_exist() {
     }
 }
 
+/// Docker's legacy builder, which current clients fall back to without the plugin, cannot read the
+/// Dockerfile.
+#[test]
+fn each_section_that_builds_the_image_names_buildx() {
+    let files = pages().chain([root().join("Dockerfile.scratch")]);
+    let texts: Vec<String> = files.map(|file| fs::read_to_string(file).unwrap()).collect();
+    let sections = texts.iter().flat_map(|text| text.split("\n##"));
+    let building: Vec<&str> = sections.filter(|text| text.contains("docker build ")).collect();
+    assert!(building.len() >= 3, "{building:?}");
+
+    for section in building {
+        assert!(section.contains("buildx"), "{section}");
+    }
+}
+
 #[test]
 fn the_version_is_the_same_everywhere() {
     let current = env!("CARGO_PKG_VERSION");
@@ -166,7 +181,6 @@ fn the_version_is_the_same_everywhere() {
         "Dockerfile.scratch",
         "README.md",
         "docs/DEVELOPMENT.md",
-        "docs/ENCRYPTION.md",
         "docs/HELM.md",
         "docs/openapi.yaml",
         "fuzz/Cargo.lock",
@@ -203,16 +217,18 @@ fn named_versions(text: &str) -> Vec<&str> {
     versions.filter(|version| !version.is_empty()).collect()
 }
 
-#[test]
-fn links_lead_to_files_and_headings_that_exist() {
-    let pages = ["", "deploy", "docs", "docs/internals", "tests"].into_iter().flat_map(|folder| {
+fn pages() -> impl Iterator<Item = PathBuf> {
+    ["", "deploy", "docs", "docs/internals", "tests"].into_iter().flat_map(|folder| {
         let files = fs::read_dir(root().join(folder)).unwrap().map(|file| file.unwrap().path());
         files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
-    });
+    })
+}
 
+#[test]
+fn links_lead_to_files_and_headings_that_exist() {
     let mut links = 0;
     // The other pages in `bench` are templates, whose links lead from `docs`.
-    for page in pages.chain([root().join("bench/README.md")]) {
+    for page in pages().chain([root().join("bench/README.md")]) {
         let text = fs::read_to_string(&page).unwrap();
         for target in local_link_targets(&text) {
             assert_target_exists(&page, target);

@@ -46,9 +46,10 @@ kubectl() {
     esac
 }
 
+# The image may have been built for the nodes' architecture, so no step can rely on running it.
 docker() {
     case $* in
-    'run --rm '*) rendered "image: $3" && "$binary" "${@:4}" ;;
+    'run '*) echo "exec /gossip-sidecar: exec format error" >&2 && false ;;
     'build -f '*) [ -f "$root/${3#gossip-sidecar/}" ] && rendered "image: $5" && parses docker "$@" ;;
     *) rendered "image: $2" && parses docker "$@" ;;
     esac

@@ -11,22 +11,8 @@ from project import commands_in_head, yaml_block
 from waits import until
 
 
-def mock_docker(group):
-    """A shell function in its place. Nothing can be pulled here, so the nodes have the image already, and only `run` is real."""
-    node = group.rack.nodes[0]
-    ctr = " ".join([*node.entrance, "ctr", "--namespace=k8s.io"])
-    return f"""docker() {{
-        case $1 in
-        build) test -f "$3" -a -d "${{@: -1}}" && built=$5 ;;
-        push) test "$2" = "$built" ;;
-        run) {ctr} run --rm --cgroup="/{node.cgroup}/docker-$$" "$3" "docker-$$" /gossip-sidecar "${{@:4}}" ;;
-        esac
-    }}
-    """
-
-
 def create_key(group):
-    group.shell(mock_docker(group) + block("README.md", "key=$(docker run"))
+    group.shell(block("README.md", "kubectl create secret"))
 
 
 def follow_readme(group):

@@ -5,7 +5,7 @@ import re
 import yaml
 from case import case
 from cases.applications import run_on_schedule, supplied_job
-from cases.installations import create_key, follow_readme, mock_docker
+from cases.installations import create_key, follow_readme
 from cases.snapshots import provide_volume
 from group import parse_export
 from harness import ROOT
@@ -13,7 +13,17 @@ from harness.pages import block, blocks
 from project import yaml_block
 from waits import until
 
-STEPS = ["docker build", "key=$(docker run", "kubectl apply -k", "put greeting"]
+STEPS = ["docker build", "kubectl create secret", "kubectl apply -k", "put greeting"]
+
+# Nothing can be pulled here, so the nodes have the image already. The reader's machine may be unable to run that image.
+MOCK_DOCKER = """docker() {
+    case $1 in
+    build) test -f "$3" -a -d "${@: -1}" && built=$5 ;;
+    push) test "$2" = "$built" ;;
+    *) false ;;
+    esac
+}
+"""
 
 
 def for_name(name, text):
@@ -28,7 +38,7 @@ def paste_four_steps(group, name):
 
     (group.folder / "kustomization.yaml").write_text(block("README.md", "components:"))
     steps = "".join(block("README.md", words) for words in STEPS)
-    said = group.paste(mock_docker(group) + for_name(name, steps))
+    said = group.paste(MOCK_DOCKER + for_name(name, steps))
 
     readers = re.findall(r"^hello\s+from (\S+)$", said, re.MULTILINE)
     group.check(len(set(readers)) == 3, "the last step reads the value in three pods", said)
