@@ -127,6 +127,10 @@ class Group:
         self.write("../my-shop/kustomization.yaml", {"resources": ["deployment.yaml"]})
         self.customize(resources=["../my-shop"])
 
+    def leave_install_folder(self):
+        """From now on, files and commands are in the folder that holds the repository, as those of the page on Helm are."""
+        self.folder = self.options["cwd"] = self.repository.parent
+
     def edit(self, change):
         """Calls a function that changes the Deployment in deployment.yaml, and its pod's spec."""
         deployment = self.read(self.deployment_file)
@@ -156,7 +160,7 @@ class Group:
 
     def paste(self, steps):
         """Runs commands where the README does: in the folder that holds the repository, the application and the install."""
-        return self.shell(f"cd ..\n{steps}")
+        return self.shell(f"cd {self.repository.parent}\n{steps}")
 
     def try_sidecar(self, *arguments, pod=None):
         """Like `kubectl exec deployment/NAME`, this prefers a pod that stays."""

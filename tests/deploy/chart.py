@@ -187,14 +187,15 @@ class Chart:
 
     @classmethod
     def example(cls, helm, top):
-        """As the README makes it."""
-        folder = top / helm / "my-shop"
-        folder.parent.mkdir()
+        """Pastes the page's first block where the README has left the reader: in the folder that holds the clone."""
+        folder = top / helm
+        shutil.copytree(ROOT / "deploy", folder / "gossip-sidecar/deploy")
 
-        output_of(try_helm(helm, "create", folder))
-        run("patch", "--fuzz=0", "-d", folder, "-p1", "--input", PATCH)
-        output_of(try_helm(helm, "dependency", "update", folder))
-        return cls(helm, folder)
+        # Without fuzz, the patch fails as soon as `helm create` makes something else.
+        programs = f'helm() {{ command {helm} "$@"; }}; patch() {{ command patch --fuzz=0 "$@"; }}\n'
+        steps = block("docs/HELM.md", "helm create")
+        run("sh", "-ec", programs + steps, cwd=folder, env={"PATH": os.environ["PATH"], "HOME": folder / "home"})
+        return cls(helm, folder / "my-shop")
 
     def another(self, name, *contents, **options):
         """The further arguments are those of `write_chart`."""
@@ -624,6 +625,9 @@ def check_files():
     same("the example changes at most ten lines, beside the user's choices", len(changed) - len(choices) <= 10, True)
     same("the page has the same choices", [line in PAGE for line in choices], [True] * 3)
 
+    [dependency] = [line for line in changed if "file://" in line]
+    same("and the same path to the library chart", dependency in PAGE, True)
+
     values = yaml.safe_load((ROOT / "deploy/helm/values.yaml").read_text())
     same("the ready Service is off unless it is asked for", values["readyService"], {"enabled": False})
 
@@ -635,6 +639,5 @@ def check_files():
 with suite("chart"), tempfile.TemporaryDirectory() as top:
     check_files()
 
-    shutil.copytree(ROOT / "deploy", Path(top, "gossip-sidecar/deploy"))
     for helm in ["helm", "helm3"]:
         run_tests(tests_in(globals()), Chart.example(helm, Path(top)))

@@ -33,13 +33,13 @@ def by_name(text):
 
 
 class User:
-    """Has followed the page's steps in a new folder beside this repository, and has a home without plugins or clusters."""
+    """Has followed the page's steps in the folder that holds this repository and the chart, and has a home without plugins or clusters."""
 
     def __init__(self, helm, top):
         self.helm = helm
         self.home = Path(tempfile.mkdtemp(dir=top, prefix="with space"))
         self.folder = self.home / "shop"
-        shutil.copytree(ROOT / "deploy", self.home / "gossip-sidecar/deploy")
+        shutil.copytree(ROOT / "deploy", self.folder / "gossip-sidecar/deploy")
         shutil.copytree(ROOT / "tests/deploy/foreign-chart", self.folder / "my-shop")
 
         output_of(self.shell(block(PAGE, "mkdir")))
@@ -59,7 +59,7 @@ class User:
         file.write_text(file.read_text().replace(old, new))
 
     def add_component(self, name):
-        self.replace(COMPONENTS, "images:", f"  - ../../gossip-sidecar/deploy/{name}\nimages:")
+        self.replace(COMPONENTS, "images:", f"  - ../gossip-sidecar/deploy/{name}\nimages:")
 
     def add_template(self, text):
         (self.folder / "my-shop/templates/added.yaml").write_text(text)

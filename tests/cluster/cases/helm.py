@@ -38,6 +38,7 @@ def add_values(group, values):
 
 def create_chart(group, **values):
     """The manual's lines, and then those of a user for production and for their own application."""
+    group.leave_install_folder()
     group.shell(block("docs/HELM.md", "helm create"))
     add_values(group, {"gossip-sidecar": FOR_PRODUCTION})
     add_values(group, APPLICATION | values)
@@ -253,7 +254,7 @@ def another_kind_with_token_and_defaults(group, kind):
 
 def add_cron_job(group):
     """The supplied Job, turned into a CronJob as the manual says. It has run once."""
-    job = group.read("../gossip-sidecar/deploy/encryption/job.yaml")
+    job = group.read("gossip-sidecar/deploy/encryption/job.yaml")
     spec = {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": job["spec"]}}
     group.create(job | {"kind": "CronJob", "spec": spec})
 
@@ -314,7 +315,7 @@ def create_post_renderer(group):
         (group.folder / name).write_text(block("docs/HELM.md", f"# {name}"))
 
     kustomization = group.read("with-sidecar/kustomization.yaml")
-    kustomization["components"].append("../../gossip-sidecar/deploy/snapshots/claim")
+    kustomization["components"].append("../gossip-sidecar/deploy/snapshots/claim")
     group.write("with-sidecar/kustomization.yaml", kustomization)
 
     # Keeps the plugin from the user's own Helm, and from other cases.
@@ -344,6 +345,7 @@ def a_chart_that_cannot_be_edited(group, helm_program, words):
         group.await_roll_out()
         group.check_health(when)
 
+    group.leave_install_folder()
     shutil.copytree(ROOT / "tests/deploy/foreign-chart", group.folder / "my-shop")
     create_post_renderer(group)
     provide_volume(group)
