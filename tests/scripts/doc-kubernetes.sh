@@ -134,6 +134,8 @@ for script in "$scratch"/blocks/*.sh; do
     # `set -e` ignores failures before && and in the head of a loop, but they write to standard error.
     (
         set -e
+        # No kubelet has to be waited for here.
+        sleep() { :; }
         # shellcheck disable=SC1090 # written above
         source "$script"
     ) </dev/null >/dev/null 2>"$scratch/errors"
