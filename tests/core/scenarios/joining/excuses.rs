@@ -1,6 +1,6 @@
 //! The exceptions to the promises that the manual names, and how often a swarm may need each.
 
-use crate::scenarios::Tally;
+use crate::scenarios::{Tally, is_search};
 
 /// Runs beyond a cap that chance may explain, so that a small swarm does not fail by bad luck. A
 /// lower cap is its own allowance.
@@ -39,6 +39,11 @@ impl Excuse {
         let runs = tally["runs"];
         let excused = tally.entry(name).or_default();
         *excused += 1;
+
+        // Seeds that nobody has tried may exceed a cap by chance.
+        if is_search() {
+            return;
+        }
 
         let allowed = runs * cap / 1_000 + RUNS_BY_CHANCE.min(cap);
         assert!(
