@@ -3,7 +3,7 @@
 
 use super::Volume;
 use super::power_cuts::{cut_power, restore_power, start};
-use crate::support::Cluster;
+use crate::support::{Cluster, seed};
 use gossip_sidecar::client::request;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -76,7 +76,8 @@ fn roll_out(cluster: &mut Cluster, volumes: &[Volume], pods: usize) {
 }
 
 /// Runs one cluster through all its cuts. Returns how many writes and deletions were checked.
-fn survive_cuts() -> usize {
+fn survive_cuts(site: usize) -> usize {
+    let mut random = fastrand::Rng::with_seed(seed() + site as u64);
     let volumes = [Volume::new(), Volume::new(), Volume::new()];
     let mut cluster = start(&volumes, &[("SNAPSHOT_INTERVAL", "")]);
     let pods: Vec<SocketAddr> = cluster.nodes.iter().map(|node| node.http).collect();
@@ -86,8 +87,8 @@ fn survive_cuts() -> usize {
         let is_cut = AtomicBool::new(false);
         let (acknowledged, cut_at) = std::thread::scope(|scope| {
             let writer = scope.spawn(|| keep_writing(&pods, round, &is_cut));
-            std::thread::sleep(SAVED_AFTER + Duration::from_millis(fastrand::u64(..1_500)));
-            roll_out(&mut cluster, &volumes, fastrand::usize(..=3));
+            std::thread::sleep(SAVED_AFTER + Duration::from_millis(random.u64(..1_500)));
+            roll_out(&mut cluster, &volumes, random.usize(..=3));
 
             let cut_at = Instant::now();
             cut_power(&mut cluster);
@@ -114,7 +115,8 @@ fn survive_cuts() -> usize {
 #[test]
 #[ignore = "takes two minutes, and a quiet machine"]
 fn two_hundred_power_cuts_lose_nothing_older_than_two_seconds() {
-    let sites: Vec<_> = (0..SITES).map(|_| std::thread::spawn(survive_cuts)).collect();
+    let sites: Vec<_> =
+        (0..SITES).map(|site| std::thread::spawn(move || survive_cuts(site))).collect();
     let checked: usize = sites.into_iter().map(|site| site.join().unwrap()).sum();
     println!("{} power cuts, {checked} writes and deletions checked", SITES * CUTS);
     assert!(checked > SITES * CUTS);

@@ -14,6 +14,7 @@ mod polling;
 mod proxy;
 mod checks;
 mod scratch;
+mod seed;
 
 pub use crate::harness::http::{Response, find, request_bytes};
 pub use crate::harness::process::clean_command;
@@ -27,3 +28,4 @@ pub use polling::*;
 pub use process::*;
 pub use proxy::*;
 pub use scratch::*;
+pub use seed::*;

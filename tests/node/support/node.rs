@@ -7,7 +7,7 @@ use crate::harness::procfs::ProcDir;
 use crate::harness::wait::poll;
 use crate::support::{
     Client, FORM, HANG_LIMIT, POLL_EVERY, Response, binary, binary_path, clean_command, eventually,
-    free_port, fresh_ips, map_target, same, signal, wait_until,
+    free_port, fresh_ips, map_target, same, seed, signal, wait_until,
 };
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -354,7 +354,7 @@ impl Drop for Node {
 /// Half of the tests have one worker, and half have four. `SEED` chooses which.
 fn workers_of_this_test() -> &'static str {
     let mut hasher = DefaultHasher::new();
-    (std::thread::current().name(), std::env::var("SEED").ok()).hash(&mut hasher);
+    (std::thread::current().name(), seed()).hash(&mut hasher);
     if hasher.finish() % 2 == 0 { "1" } else { "4" }
 }
 

@@ -3,7 +3,7 @@
 //! All the while a reader checks that no file is torn or missing, and that two files which are
 //! always written together never differ. A watcher holds its watches through the whole run, and
 //! reads a file only after an event for it. A check reports what each batch has staged, and on a
-//! real disk the power fails at random steps. `SEED=N` repeats the steps of a run.
+//! real disk the power fails at random steps. `SEED=N` chooses other steps.
 
 use super::disk::Disk;
 use super::{
@@ -12,7 +12,7 @@ use super::{
 };
 use crate::command_line::running::Running;
 use crate::command_line::{Scratch, run_client, stderr};
-use crate::support::{Cluster, KIB, Node, eventually, same, skip, wait_until};
+use crate::support::{Cluster, KIB, Node, eventually, same, seed, skip, wait_until};
 use fastrand::Rng;
 use rustix::fs::inotify::{ReadFlags, WatchFlags};
 use std::fs;
@@ -181,10 +181,8 @@ fn host_no_power_cut_tears_a_file_or_takes_it_from_the_mirror() {
 
 /// Returns how often the twins were compared.
 fn check_random_history(folder: &Scratch, layout: &[&str], extra: Extra<'_>) -> u32 {
-    let seed =
-        std::env::var("SEED").map_or_else(|_| Rng::new().u64(..), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
-    let mut rng = Rng::with_seed(seed);
+    println!("SEED={}", seed());
+    let mut rng = Rng::with_seed(seed());
 
     // The other pod keeps the map while the mirror's sidecar is down.
     let addresses = Cluster::addresses(2);
