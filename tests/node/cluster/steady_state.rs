@@ -70,7 +70,7 @@ fn a_node_alone_or_with_an_unknown_service_name_logs_little() {
 
     assert!(alone.is_ready());
     unknown.wait_for_log("look-up of SERVICE_DNS_NAME fails: no-such-name.invalid: ");
-    assert!(unknown.count("nFailedLookUps") > 0);
+    wait_until("the failure is counted", || unknown.count("nFailedLookUps") > 0);
 }
 
 #[test]

@@ -58,8 +58,9 @@ impl Capture {
         for node in [&initiator, &responder] {
             secrets.push(node.stats()["node"].clone());
             if key.is_some() {
+                // The responder may count an exchange later than the initiator.
+                wait_until("the exchanges are counted", || node.count("nSealedSyncs") > 4);
                 assert_eq!(node.count("nPlainSyncs"), 0);
-                assert!(node.count("nSealedSyncs") > 4);
             }
         }
         Self { tapes: proxy.tapes(), secrets }

@@ -2,7 +2,7 @@
 
 use crate::support::{
     Client, Node, ScratchFile, allow_thousands_of_connections, assert_healthy, eventually,
-    free_port, fresh_ips, run, same, wait_until,
+    free_port, fresh_address, fresh_ips, run, same, wait_until,
 };
 use rustix::process::{Resource, getrlimit};
 use std::net::IpAddr;
@@ -138,14 +138,23 @@ fn waiting_clients_leave_connections_to_the_write_that_they_wait_for() {
 
 #[test]
 fn requests_that_wait_for_memory_give_their_places_to_a_queue_that_stands_still() {
-    let node = Node::alone(&[("MAX_CONNECTIONS", "32")]);
-    let unfinished = format!("GET /map/a HTTP/1.1\r\nCookie: {}", "c".repeat(20_000));
-    let _crowd = node.send_on_each(62, &unfinished);
+    let observed = fresh_address();
+    let node = Node::alone(&[("MAX_CONNECTIONS", "32"), ("METRICS_BIND", &observed.to_string())]);
+    let read_metrics = || Client::connect(observed).get("/metrics").text();
 
+    let unfinished = format!("GET /map/a HTTP/1.1\r\nCookie: {}", "c".repeat(20_000));
+    let mut first = only_client(&node);
+    first.send(&unfinished);
+    let _others = node.send_on_each(61, &unfinished);
+
+    // Otherwise one worker may admit the write before another has admitted its part of the crowd.
+    wait_until("the crowd has all places", || {
+        read_metrics().contains("\ngossip_sidecar_connections 32\n")
+    });
     assert_eq!(node.client().put("/map/a", b"x").status, 201);
 
     // By their own time limit, they would have waited for longer than this test may take.
-    let metrics = node.client().get("/metrics").text();
+    let metrics = read_metrics();
     assert!(metrics.contains(r#"code="5xx""#), "none was refused: {metrics}");
 }
 

@@ -350,7 +350,7 @@ fn after_a_truncated_response_nothing_more_is_written_to_the_connection() {
     }
 
     assert!(truncated > 0);
-    assert_eq!(node.count("responseBytes"), 0);
+    eventually("the memory is released", || same(node.count("responseBytes"), 0));
 }
 
 #[test]
