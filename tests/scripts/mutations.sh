@@ -10,7 +10,7 @@ set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
 pattern=${1:-.} draw=()
-[ "$pattern" != ci ] || pattern=. draw=(--draw "${SEED:-$RANDOM}")
+[ "$pattern" != ci ] || pattern=. draw=(--draw "${SEED:-1}")
 # shellcheck source=tests/scripts/lib/mutant.sh
 source tests/scripts/lib/mutant.sh
 

@@ -121,6 +121,13 @@ keep_saying_alive() {
     done
 }
 
+# summarise_failure LOG NAME [ARGUMENT]...
+summarise_failure() {
+    echo "=== from $1"
+    grep -aE -A 12 '^not ok|FAILED|panicked at|^error' "$1" | tail -n 60
+    echo "To repeat the step: ${FULL_SIZE:+FULL_SIZE=$FULL_SIZE }SEED=$SEED ./test.sh ${*:2}"
+}
+
 # run_step NAME [ARGUMENT]...: a step that prints no verdict counts as one test.
 run_step() {
     local name=$1 log=$logs/$1.log began=$SECONDS reason status p f s
@@ -153,7 +160,7 @@ run_step() {
     else
         result=FAILED
         $is_verbose || grep -avE '^ok |\.\.\. ok$' "$log" | tail -n 300
-        { echo "=== from $log" && grep -aE -A 12 '^not ok|FAILED|panicked at|^error' "$log" | tail -n 60; } >>"$results/failures"
+        summarise_failure "$log" "$@" >>"$results/failures"
     fi
     record $result "$name" $((SECONDS - began)) "$p passed, $f failed, $s skipped" "$p" "$f" "$s"
 }
