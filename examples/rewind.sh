@@ -2,7 +2,8 @@
 # Reads the collected log of LOG_CHANGES, and prints the values that keys had at an earlier time, for `gossip-sidecar import`.
 # Names the keys that have to be deleted instead. Prints nothing, and fails, if the log cannot tell a value exactly. Needs awk and jq.
 #
-# Usage: rewind.sh TIME KEY <LOG    TIME is in UTC, such as 2026-11-22T13:00:00. A KEY that ends in * stands for a prefix.
+# Usage: rewind.sh TIME KEY <LOG    TIME is like 2026-11-22T13:00:00, in UTC unless it ends in an offset such as +02:00. A KEY that
+#                                   ends in * stands for a prefix.
 #
 # The lines may be logfmt or JSON, and may come in any order and repeatedly, behind a prefix, or wrapped in a collector's JSON. That
 # includes the entries of Google Cloud Logging, as from `gcloud logging read --format=json`.
@@ -28,10 +29,28 @@ join_indented_entries() {
         END { end_entry() }'
 }
 
-# With --raw-input, jq 1.6 would garble characters in lines of more than 4 KiB.
-join_indented_entries | grep -aE "$messages" | jq --null-input --raw-output --rawfile log /dev/stdin \
-    --arg time "${time%Z}" --arg key "$key" --arg messages "$messages" '
+# With --raw-input, jq 1.6 would garble characters in lines of more than 4 KiB. Without TZ, it would apply the local summer time.
+join_indented_entries | grep -aE "$messages" | TZ=UTC jq --null-input --raw-output --rawfile log /dev/stdin \
+    --arg time "$time" --arg key "$key" --arg messages "$messages" '
     def refuse(reasons): [reasons | "rewind.sh: \(.)\n"] as $lines | if $lines == [] then . else $lines | add | halt_error(1) end;
+
+    # --- Reading times ---
+
+    def time_pattern: "\\A(?<date>\\d{4}-\\d\\d-\\d\\d)[T ](?<minute>\\d\\d:\\d\\d)(?:(?<second>:\\d\\d)(?:[.,](?<decimals>\\d+))?)?"
+        + "(?<zone>Z| ?(?<sign>[+-])(?<hours>[01]\\d|2[0-3])(?::?(?<minutes>[0-5]\\d))?)?\\z";
+    def offset_in_seconds: (3600 * (.hours // 0 | tonumber) + 60 * (.minutes // 0 | tonumber)) * (if .sign == "-" then -1 else 1 end);
+
+    # Collectors rewrite times with other offsets and decimals, so their texts cannot be compared. An instant is the Unix time in seconds,
+    # and the decimals as text, which a number would round. The instant of anything else is null, also of a date such as February 30.
+    def instant(has_known_zone):
+        first(strings | ascii_upcase | capture(time_pattern) | select(has_known_zone)
+            | "\(.date)T\(.minute)\(.second // ":00")Z" as $text
+            | ($text | try fromdate | select(todate == $text)) as $seconds
+            | [$seconds - offset_in_seconds, (.decimals // "" | sub("0+\\z"; ""))]) // null;
+
+    # A collector that omits the zone may mean its local time.
+    def instant_of_line: instant(.zone);
+    ($time | instant(true)) as $since |
 
     # --- Reading the log ---
 
@@ -52,13 +71,9 @@ join_indented_entries | grep -aE "$messages" | jq --null-input --raw-output --ra
     def is_json_line: (.message | is_about_changes)
         or (.severity and (.message | type == "string" and (test("\\A[^\"]*(ts=\\S+ level=|\\{\")") | not)));
 
-    # Google gives a time with 0, 3, 6 or 9 decimals. Times are compared as text, so each needs the three of the sidecar.
-    def in_milliseconds: (strings | capture("\\A(?<seconds>[0-9-]{10}T[0-9:]{8})\\.?(?<decimals>\\d*)(Z|\\+00:00)\\z")
-        | "\(.seconds).\((.decimals + "000")[:3])Z") // null;
-
     # Google Cloud Logging moves `time` and `severity` out of a JSON line. If only the message is left, that becomes `textPayload`.
     def is_cloud_entry: (.jsonPayload | type == "object") or (.textPayload | type == "string");
-    def cloud_payload: {time: (.timestamp | in_milliseconds), severity} + (.jsonPayload // {message: .textPayload});
+    def cloud_payload: {time: .timestamp, severity} + (.jsonPayload // {message: .textPayload});
 
     # A line of the sidecar is never unwrapped further, since its strings come from clients, who could forge lines there.
     def sidecar_lines:
@@ -88,10 +103,11 @@ join_indented_entries | grep -aE "$messages" | jq --null-input --raw-output --ra
         [$log | split("\n")[] | {text: ., lines: [sidecar_lines]}]
         | refuse(first(.[] | select(is_unreadable) | .text)
             | "cannot read \(.[:200] | tojson): give whole lines of the sidecar, plain, as strings in JSON, or as Cloud Logging JSON")
-        | map(.lines[] | objects);
+        | map(.lines[] | objects | .instant = (.ts | instant_of_line))
+        | refuse(first(.[] | select(.instant == null) | .ts)
+            | "cannot read the time \(tojson): each line needs one with a zone, such as 2026-11-22T13:00:00.5Z or 2026-11-22T15:00:00+02:00");
 
-    def is_time: test("^\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d(:[0-9.]+)?$");
-    def is_later: .ts >= $time;
+    def is_later: .instant >= $since;
     def is_chosen: if $key | endswith("*") then .key | startswith($key[:-1]) else .key == $key end;
 
     def has_old: .old // .old_base64 | . != null;
@@ -118,7 +134,7 @@ join_indented_entries | grep -aE "$messages" | jq --null-input --raw-output --ra
         | if .previous == null then select($before and (continues($before) | not)) | "a change between \($before.ts) and \(.ts) is missing"
         elif .previous == $before.version then empty
         elif .previous < $before.version then "the writer at \(.ts) had not seen the change of \($before.ts)"
-        else .previous | time_of_version | select(. >= $time) | "the write of \(.) is missing, or repeated the value" end;
+        else .previous | time_of_version | select(instant_of_line >= $since) | "the write of \(.) is missing, or repeated the value" end;
 
     def doubt: (.first.key | tojson) as $name
         | (gap | "the log has a gap for \($name): \(.); add all logs, choose a later TIME, or use a backup"),
@@ -132,7 +148,7 @@ join_indented_entries | grep -aE "$messages" | jq --null-input --raw-output --ra
     def needed_deletion: select((.first | has_old | not) and (.last | has_new)) | .first.key
         | "\(tojson) had no value then, apart from a default or one that has expired; still needed: \(del_command)";
 
-    refuse(select($time | is_time | not) | "TIME must be in UTC, such as 2026-11-22T13:00:00")
+    refuse(select($since == null) | "TIME must be like 2026-11-22T13:00:00, which is in UTC, or like 2026-11-22T15:00:00+02:00")
     | read_log
     | refuse(select(any(is_later and .dropped)) | "a pod has dropped lines since then, so changes may be missing")
     | map(select(.dropped == null and (.key == null or is_chosen)))

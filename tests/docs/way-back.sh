@@ -149,7 +149,6 @@ same "$(jq --slurp '{entries: .}' entries | rewind 'flags/*')" "$plain" "so has 
 same "$({ in_cloud_logging <log-2 | as_gcloud_prints && cat log-1; } | rewind 'flags/*')" "$plain" "a living pod's lines may follow"
 
 refuses 'flags/*' 'give whole lines' "an entry without its timestamp is refused" < <(jq 'del(.timestamp)' entries)
-refuses 'flags/*' 'give whole lines' "so is one in another time zone" < <(sed 's/000000Z/+02:00/' entries)
 refuses 'flags/*' 'give whole lines' "so is one that is cut off" \
     < <(cat log-1 && grep forged-3 entries | as_gcloud_prints | sed '/"timestamp"/,$d')
 refuses 'flags/*' 'give whole lines' "so is gcloud's YAML" < <(cat log-1 && printf 'jsonPayload:\n  message: key written\n')
@@ -163,6 +162,51 @@ change_at() { jq --null-input --compact-output "{timestamp: \"$1\", jsonPayload:
 change_at 2026-11-22T13:00:00Z '{version: "1", old: "older", new: "good"}' >same-second
 change_at 2026-11-22T13:00:00.600000001Z '{version: "2", previous: "1", old: "good", new: "bad"}' >>same-second
 same "$(an_hour_ago=2026-11-22T13:00:00.5 rewind k <same-second)" '{"key":"k","value":"good"}' "a timestamp may have any number of decimals"
+
+# changes_at FORM EARLIER LATER: a log in which k becomes good at the earlier time, and bad at the later one.
+changes_at() {
+    jq --null-input --raw-output --arg form "$1" --arg earlier "$2" --arg later "$3" '
+        {time: $earlier, version: "1", old: "older", new: "good"}, {time: $later, version: "2", previous: "1", old: "good", new: "bad"}
+        | (del(.time) + {key: "k"}) as $fields
+        | if $form == "JSON" then {time, severity: "INFO", message: "key written"} + $fields | tojson
+        elif $form == "Cloud Logging" then {timestamp: .time, jsonPayload: ({message: "key written"} + $fields)} | tojson
+        else "ts=\(.time) level=info msg=\"key written\" " + ($fields | to_entries | map("\(.key)=\(.value)") | join(" ")) end'
+}
+
+# In each row, TIME lies after the earlier change, and not after the later one. The local zone has summer time, and must not matter.
+while IFS='|' read -r name earlier moment later; do
+    for form in JSON 'Cloud Logging' logfmt; do
+        [[ $form != logfmt || $earlier != *' '* ]] || continue
+        found=$(changes_at "$form" "$earlier" "$later" | TZ=CET-1CEST,M3.5.0,M10.5.0/3 an_hour_ago=$moment rewind k)
+        same "$found" '{"key":"k","value":"good"}' "$form: times are compared as instants: $name"
+    done
+done <<'END'
+lines east of Greenwich|2026-07-22T14:59:59.000+02:00|2026-07-22T13:00:00|2026-07-22T15:00:01.000+02:00
+lines west of it, in another year|2026-12-31T20:29:59.000-03:30|2027-01-01T00:00|2026-12-31T20:30:01.000-03:30
+the end of summer time|2026-10-25T02:59:00+02:00|2026-10-25T01:00:00Z|2026-10-25T02:01:00+01:00
+short offsets|2026-11-22T18:44:59+0545|2026-11-22T13:00:00|2026-11-22T21:00:01+08
+spaces and a comma|2026-11-22 15:00:00,4 +0200|2026-11-22 13:00:00.5|2026-11-22 15:00:00,6 +0200
+lower case|2026-11-22t12:59:59z|2026-11-22T13:00:00|2026-11-22t13:00:01z
+fewer decimals than TIME|2026-11-22T13:00:00Z|2026-11-22T13:00:00.500|2026-11-22T13:00:00.5Z
+a nanosecond|2026-11-22T13:00:00.499999999Z|2026-11-22T13:00:00.5|2026-11-22T13:00:00.500000001+00:00
+more decimals in TIME|2026-11-22T13:00:00.500Z|2026-11-22T13:00:00.500100|2026-11-22T13:00:00.501Z
+an offset in TIME|2026-11-22T12:59:59.999Z|2026-11-22T08:00:00-05:00|2026-11-22T13:00:00.000Z
+END
+
+for time in 2026-11-22T15:00:00.000 2026-02-30T13:00:00Z 2026-11-22T25:00:00Z 2026-11-22T15:00:00+25:00 '2026-11-22 15:00:00 CEST' 1795352400; do
+    an_hour_ago=2026-01-01T00:00 refuses k 'cannot read the time' "a line with the time $time is refused" \
+        < <(changes_at JSON "$time" 2026-11-22T16:00:00Z)
+done
+for time in '' 2026-11-22 2026-13-22T13:00:00 2026-11-31T13:00:00 2026-11-22T13:00:0 2026-11-22T13:00.5 2026-11-22T13:00:00CET; do
+    an_hour_ago=$time refuses k 'TIME must be' "the TIME '$time' is refused" <same-second
+done
+
+# The missing write has a version of 2026-11-22T13:00:01Z.
+missing_write() { change_at 2026-11-22T13:00:02Z "{version: \"f\", previous: \"$(printf %012x 1795352401000)0000-1\", old: \"a\", new: \"b\"}"; }
+an_hour_ago=2026-11-22T15:00:00+02:00 refuses k 'is missing' "a gap after a TIME with an offset is noticed" < <(missing_write)
+same "$(missing_write | an_hour_ago=2026-11-22T08:00:01.5-05:00 rewind k)" '{"key":"k","value":"a"}' "and one before that TIME does no harm"
+an_hour_ago=2026-11-22T13:00 refuses k 'has dropped lines' "dropped lines are noticed at a time with an offset" \
+    < <(dropped_at 2026-11-22T08:00:01-05:00)
 
 everywhere 1 put flags/young yes
 everywhere 1 put "flags/young 'n' odd" yes
