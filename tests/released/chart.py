@@ -141,6 +141,8 @@ if RELEASE >= (0, 6, 0):
     }
 if RELEASE >= (0, 8, 0):
     VALUES |= {"a log in JSON, also from a mirror": {"settings": {"GOSSIP_LOG_FORMAT": "json"}, "mirror": [{"prefix": "nginx/"}]}}
+if RELEASE >= (0, 9, 0):
+    VALUES |= {"a test pod with the user's security context": {"helmTest": {"podSpec": {"securityContext": {"runAsUser": 1000}}}}}
 
 # The group's name is derived from these, each in another way. Another name would start an empty map.
 RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]

@@ -25,7 +25,7 @@ from sidecar import FILES, NET, Sidecar, comes_true, compare, file, finish, run,
 OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
 RELEASE = version_of(OLD)
 # For addresses that are not the test's own. The releases are compared at the same time, so each has ports of its own.
-FIRST_PORT = random.randrange(10000, 30000, 5000) + RELEASE[1] % 10 * 500
+FIRST_PORT = random.randrange(10000, 30000, 10000) + RELEASE[1] % 20 * 500
 TOKEN = "a-token-of-a-client"
 READ_TOKEN = "a-token-of-a-reader"
 ABSENT_PEER = f"{NET}.255"
@@ -659,6 +659,28 @@ def headers_of_state(binary, place):
     return seen
 
 
+def text_on_request(binary, place):
+    """The routes on which `Accept: text/plain` gives UTF-8 text since 0.9.0. The words of a refusal may change."""
+    values = {"text/name": "Zoë", "text/lines": "9,99 €\n100 %", "bytes/one": b"\xff"}
+    targets = ["/map/text/name", "/map?k=text/name", "/map?k=text/name&k=text/lines", "/map?prefix=text/", "/map?prefix=text/&limit=1"]
+    targets += ["/map/bytes/one", "/map?k=text/name&k=bytes/one", "/map?prefix=bytes/"]
+    seen = {}
+
+    with Sidecar(binary, place) as sidecar:
+        sidecar.wait_until_ready()
+        for key, value in values.items():
+            sidecar.put(key, value)
+
+        for target in targets:
+            for accept in ["text/plain", "text/plain; charset=utf-8", "text/plain, */*", "*/*"]:
+                response = sidecar.request("GET", target, headers={"Accept": accept})
+                seen[f"{target} as {accept}"] = (response.status, response.headers["Content-Type"], content(*response))
+
+    expected = (200, "text/plain; charset=UTF-8", "text/name=Zoë\n".encode())
+    check(seen["/map?k=text/name as text/plain"] == expected, f"{Path(binary).name} sends text", seen)
+    return seen
+
+
 def logged_changes(binary, place):
     """The fields of each line that LOG_CHANGES logs, with times masked."""
     settings = {"CLIENT_PORT": "8081", "MY_POD_NAME": "pod-1", "LOG_CHANGES": "flags/", "LOG_LEVEL": "off", "API_TOKEN_FILE": ONE_TOKEN}
@@ -741,4 +763,6 @@ if RELEASE >= (0, 5, 0):
     compare("dev does the same", development(OLD, 254), development(NEW, 254))
 if RELEASE >= (0, 6, 0):
     compare("the headers say the same", headers_of_state(OLD, 253), headers_of_state(NEW, 253))
+if RELEASE >= (0, 9, 0):
+    compare("text is served the same", text_on_request(OLD, 253), text_on_request(NEW, 253))
 finish("same")
