@@ -21,6 +21,10 @@ const USUAL_HAND_OVER: Duration = Duration::from_secs(5);
 /// Most of the 30 s that Kubernetes gives a pod by default.
 const USUAL_LAST_COPY_WAIT: Duration = Duration::from_secs(25);
 
+/// The pause between saves of short-lived keys, unless `SNAPSHOT_INTERVAL` is set. This is not the
+/// setting's default: a value that is set delays all other changes too.
+const SHORT_LIVED_SAVE_INTERVAL: Duration = Duration::from_secs(30);
+
 const TIB: u64 = 1 << 40;
 
 /// More threads would only queue for the store.
@@ -150,7 +154,9 @@ impl Config {
             defaults_dir: setting("DEFAULTS_DIR").optional_path(),
             flags_prefix: setting("FLAGS_PREFIX").value,
             snapshot_file: setting("SNAPSHOT_FILE").optional_path(),
-            snapshot_interval: setting("SNAPSHOT_INTERVAL").duration(SHORTEST_INTERVAL, DAY)?,
+            snapshot_interval: setting("SNAPSHOT_INTERVAL")
+                .optional_duration(SHORTEST_INTERVAL, DAY)?
+                .unwrap_or(SHORT_LIVED_SAVE_INTERVAL),
             is_snapshot_interval_set: is_set("SNAPSHOT_INTERVAL"),
 
             tombstone_ttl: setting("TOMBSTONE_TTL").duration(SECOND, 366 * DAY)?,

@@ -179,8 +179,8 @@ pub const SETTINGS: [Setting; 37] = [
     },
     Setting {
         name: "SNAPSHOT_INTERVAL",
-        default: "30s",
-        help: "how often changes are saved to disk; if unset, every second, but short-lived keys \
+        default: "1s",
+        help: "how often changes are saved to disk; if unset, short-lived keys are saved only \
                every 30 s",
     },
     // Timeouts and logging.

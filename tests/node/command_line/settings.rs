@@ -47,7 +47,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 31] = [
     ),
     ("MAX_CONNECTIONS", &["0", "-1", "1k", "1000001", "many"], "such as 1000"),
     ("HTTP_THREADS", &["0", "-1", "5", "auto"], "from 1 to 4, such as 2"),
-    ("SNAPSHOT_INTERVAL", &["0s", "25h", "30"], "such as 30s"),
+    ("SNAPSHOT_INTERVAL", &["0s", "25h", "30"], "such as 1s"),
     ("TOMBSTONE_TTL", &["0s", "999ms", "367days", "1", "never"], "such as 24h"),
     ("READY_TIMEOUT", &["x", "2h", "10", "-1s"], "such as 10s"),
     ("DRAIN_TIMEOUT", &["x", "61m", "5", "-5s"], "such as 5s"),
