@@ -16,6 +16,10 @@ joining "a call to the former pod counts against the new one" gossip/schedule/sc
 joining "one lost packet undoes a join" gossip/membership/members.rs ' && pod.join.joined_ms().is_none()' ''
 joining "a new pod that was out of reach is not called again" gossip/membership/members.rs $'self.unlisted_peers.admit(address, now_ms);\n        } else' '} else'
 joining "a join never ends" gossip/membership/join.rs '*self = Self::Over;' ''
+joining "a join gives up on a pod that has withheld its keys" gossip/schedule/scheduler.rs \
+    'members.join_awaits(member).then(' '(members.join_awaits(member) && !member.plan.was_futile()).then('
+mutation "a join calls a hopeless peer ten times a second" src/core/gossip/schedule/scheduler.rs \
+    'process.responded_ms + SPARE_AFTER_RETRIES_MS' 'process.responded_ms' --test core_tests scheduler::pacing
 joining "a pod is awaited only once it has answered" gossip/state.rs 'self.members.record_caught_up(caller);' ''
 joining "a pod is awaited before it has the map" gossip/membership/confirmations.rs 'member.join.has_caught_up()' 'true'
 joining "keys from a draining pod are withheld" gossip/lifecycle/rejoin.rs 'New if summary.claimed.is_draining' 'New if false'

@@ -2,7 +2,8 @@
 
 use super::pod::Pod;
 use super::{
-    HOUR_MS, KNEW_IT, MOVED_NOTHING, MOVED_SOME, calls_at, calls_until, peers, sorted, started_pod,
+    HOUR_MS, KNEW_IT, MOVED_NOTHING, MOVED_SOME, OWN, calls_at, calls_until, gaps_ms, peers,
+    sorted, started_pod,
 };
 
 #[test]
@@ -20,6 +21,17 @@ fn a_peer_that_always_has_more_is_not_asked_for_ever() {
     calls_until(&mut pod, 20_000, 25_000, |_| KNEW_IT);
     let calls = calls_until(&mut pod, 25_000, 35_000, |call| outcome_at(call.peer));
     assert!(calls.iter().filter(|call| call.peer == 1).count() > 32);
+}
+
+#[test]
+fn a_join_keeps_calling_a_peer_that_always_has_more_but_only_twice_a_second() {
+    let mut pod = Pod::listing(&[OWN, 1]);
+    pod.members.advance_join();
+    let retries = calls_until(&mut pod, 0, 10_000, |_| MOVED_NOTHING);
+    assert!(retries.len() > 32 && !pod.members.has_joined());
+
+    let calls = calls_until(&mut pod, 10_000, 70_000, |_| MOVED_NOTHING);
+    assert_eq!(gaps_ms(&calls), [500; 119]);
 }
 
 #[test]

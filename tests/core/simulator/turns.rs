@@ -227,8 +227,13 @@ impl Simulator {
         self.counters.addresses_named += exchange.other_pods().received_addresses().len() as u64;
         self.counters.departures_named += exchange.other_pods().received_departures().len() as u64;
 
+        let outcome = Outcome::of(&summary);
+        if outcome == (Outcome::Incomplete { moved_records: false }) {
+            *self.counters.futile_calls.entry((node, peer)).or_default() += 1;
+        }
+
         self.record_call(node, peer, exchange);
-        self.end_call(node, peer, Outcome::of(&summary));
+        self.end_call(node, peer, outcome);
     }
 
     fn notice_reset(&mut self, id: u64, side: Side, node: usize) {

@@ -658,7 +658,7 @@ impl Members {
     }
 
     /// See [`Join::advance`].
-    pub(crate) fn advance_join(&mut self) {
+    pub fn advance_join(&mut self) {
         self.join.advance(&self.members, self.next_call);
     }
 

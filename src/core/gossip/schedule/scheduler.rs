@@ -7,7 +7,7 @@
 //!
 //! An exchange satisfies all the wants that existed when it began, whatever it was opened for. If
 //! it fails or stays incomplete, it is retried, until the peer keeps failing or the retries move no
-//! records.
+//! records. Only a join goes on even then, since nothing but an exchange ends the join.
 //!
 //! The scheduler also builds the broadcast tree for [push](crate::core::push).
 
@@ -29,6 +29,10 @@ const EARLY_ROUND_MS: u64 = 100;
 /// The rate limit of the calls that nobody waits for.
 const SPARE_BURST: u32 = 32;
 const SPARE_EVERY_MS: u64 = 100;
+
+/// The pause between such calls to a peer whose retries are used up. It is shorter than the probe's
+/// wait for the join, which the next call may end.
+const SPARE_AFTER_RETRIES_MS: u64 = 500;
 
 /// The pause after a failed call to a peer that has never responded, while we are starting too.
 const NEW_BACK_OFF_MS: u64 = 150;
@@ -238,11 +242,8 @@ impl Scheduler {
         let is_awaited = self.member_poll.demand != SyncDemand::None
             && (is_outdated || self.member_poll.is_beyond(member.plan.asked()));
         let is_unannounced = now_ms < self.announce_until_ms && member.plan.awaits_first_call();
-        // If a call of the join has moved no record, only the rate-limited retry repeats it.
-        let is_untold = members.join_awaits(member) && !member.plan.was_futile();
 
-        let join =
-            is_untold.then_some(if member.is_alive() { Priority::Join } else { Priority::Soon });
+        let join = members.join_awaits(member).then(|| priority_of_join(member));
         let awaited = is_awaited.then_some(Priority::Soon);
         let announcement = is_unannounced.then_some(Priority::Spare);
         member.plan.wanted().max(join).max(awaited).max(announcement)
@@ -267,7 +268,10 @@ impl Scheduler {
                 return None;
             }
 
-            let limited_until_ms = if priority == Priority::Spare { token_at_ms } else { now_ms };
+            let limited_until_ms = match priority {
+                Priority::Spare => token_at_ms.max(next_spare_call_ms(member)),
+                _ => now_ms,
+            };
             let due_ms = member.plan.back_off().until_ms().max(limited_until_ms);
             free_at_ms = free_at_ms.min(due_ms);
             (now_ms >= due_ms).then_some((member, priority))
@@ -422,6 +426,28 @@ impl Scheduler {
         if opens_link == Some(true) {
             members.want(peer, Priority::Soon);
         }
+    }
+}
+
+/// How urgent a call is to a member that our join awaits.
+fn priority_of_join(member: &Member) -> Priority {
+    if member.plan.was_futile() {
+        // The peer may withhold its keys for a while, so the calls need a rate limit.
+        Priority::Spare
+    } else if member.is_alive() {
+        Priority::Join
+    } else {
+        Priority::Soon
+    }
+}
+
+/// From when on the member may get a call that nobody waits for.
+fn next_spare_call_ms(member: &Member) -> u64 {
+    match member.process() {
+        Some(process) if !member.plan.has_retries_left() => {
+            process.responded_ms + SPARE_AFTER_RETRIES_MS
+        }
+        _ => 0,
     }
 }
 

@@ -105,6 +105,38 @@ fn a_join_delays_the_probe_by_a_second_at_most_and_only_once() {
     assert_eq!(fails_after_us, 10 * SECOND_US);
 }
 
+/// Pod 0 has long been cut off from its peers, so it withholds its keys from the new pod. The pods
+/// that can give the map are slow to answer.
+#[test]
+fn a_join_returns_to_a_pod_on_which_the_new_pod_has_spent_its_retries() {
+    const RETRIES: u64 = 32;
+
+    for seed in seeds(sized(4, 20)) {
+        let settings = Settings { tombstone_ttl_ms: 120_000, ..usual_settings(seed, 3) };
+        let mut simulator = behind_stale_dns(settings);
+        fill(&mut simulator, 1);
+
+        // A pod withholds only the keys that it had at its last exchange.
+        simulator.run_for(10 * SECOND_US);
+        simulator.cut_between(&[0], &[1, 2]);
+        simulator.run_for(70 * SECOND_US);
+
+        // No round may make the call that the join needs.
+        simulator.settings.interval_ms = 30_000;
+        let pod = simulator.join();
+        [1, 2].into_iter().for_each(|giver| simulator.freeze(giver, SECOND_US / 2));
+        time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map());
+
+        let futile_calls = simulator.counters.futile_calls[&(pod, address_of(0))];
+        assert!(futile_calls > RETRIES, "seed {seed}: {futile_calls} futile calls");
+        assert!(simulator.nodes[0].awaits_deletion_reports(simulator.now_us()), "seed {seed}");
+        assert!(simulator.nodes[pod].has_value("cart 0"), "seed {seed}");
+
+        let join_us = time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_joined());
+        assert!(join_us < SECOND_US, "seed {seed}: the join takes {join_us} µs");
+    }
+}
+
 #[test]
 fn addresses_of_drained_pods_do_not_prolong_a_join() {
     for seed in seeds(20) {

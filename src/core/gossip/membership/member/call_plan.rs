@@ -86,7 +86,7 @@ impl CallPlan {
     /// Wants another call for what the exchange has left out, unless that seems hopeless.
     pub fn record_incomplete(&mut self, moved_records: bool) {
         self.futile_calls = if moved_records { 0 } else { self.futile_calls.saturating_add(1) };
-        if self.futile_calls <= MAX_FUTILE_CALLS {
+        if self.has_retries_left() {
             self.want(Priority::Spare);
         }
     }
@@ -130,6 +130,11 @@ impl CallPlan {
     /// Whether the last exchange stayed incomplete, and moved no record.
     pub fn was_futile(&self) -> bool {
         self.futile_calls > 0
+    }
+
+    /// Whether an exchange that stays incomplete, and moves no record, is still repeated.
+    pub fn has_retries_left(&self) -> bool {
+        self.futile_calls <= MAX_FUTILE_CALLS
     }
 
     pub fn back_off(&self) -> &BackOff {
