@@ -5,3 +5,4 @@ mod architecture;
 mod modules;
 mod docs;
 mod programs;
+mod startup_probes;

@@ -23,7 +23,7 @@ pub use drain::{Drain, DrainPhase, Exit};
 pub use gossip_loop::{Batching, Call, Effects, GossipHost, GossipLoop, LinkClosed, LinkStatus};
 pub use lifecycle::{
     DegradedCause, Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Lifecycle, Loaded, MAX_DEGRADED_MS,
-    MAX_FORMER_IDS, NodeSettings, Now, Ready, ReadyTimeout, Rejoin,
+    MAX_FORMER_IDS, MAX_HELD_BACK_MS, NodeSettings, Now, Ready, ReadyTimeout, Rejoin,
 };
 pub use membership::{
     CLOCK_WARNING_MS, ClockFault, Deletion, Discovery, Environment, Failure, LargerPod, Member,

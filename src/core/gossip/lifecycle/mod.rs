@@ -10,7 +10,7 @@ mod rejoin;
 
 pub use degraded::{DegradedCause, MAX_DEGRADED_MS};
 pub use isolation::{Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Now};
-pub use readiness::{Lifecycle, Loaded, Ready, ReadyTimeout};
+pub use readiness::{Lifecycle, Loaded, MAX_HELD_BACK_MS, Ready, ReadyTimeout};
 pub use rejoin::{MAX_FORMER_IDS, NodeSettings, Rejoin};
 
 pub(super) use isolation::LastReplicaSync;

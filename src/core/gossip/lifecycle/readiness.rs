@@ -65,7 +65,11 @@ const SILENT_TIMEOUTS: u64 = 3;
 
 /// The longest that a node is held back. There is a limit because the list of ready pods freezes
 /// while the API server is down.
-const MAX_HELD_BACK_MS: u64 = 15 * 60_000;
+///
+/// This must stay below the time that the startup probe allows in each manifest with
+/// `READY_DNS_NAME`. Otherwise the probe restarts the sidecar, and the wait starts over for ever.
+/// `tests/project/startup_probes.rs` lists those manifests.
+pub const MAX_HELD_BACK_MS: u64 = 15 * 60_000;
 
 /// How long readiness waits for the map to be on disk.
 const SAVE_WAIT_MS: u64 = 2_000;
