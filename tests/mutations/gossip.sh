@@ -6,6 +6,8 @@ waits "a write sits out the timer" schedule/scheduler.rs ' || asked.revision < s
 waits "replicas sit out the timer after a newcomer" schedule/scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
 serving "they hold nobody back" lifecycle/readiness.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
 serving "silent DNS holds nobody back" lifecycle/readiness.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
+mutation "a refused pod announces a timeout" src/core/gossip/lifecycle/readiness.rs \
+    '(!is_blocked && self' '((!is_blocked || true) && self' --test node_tests check::a_pod_with_a_wrong_key
 serving "the wait never ends" lifecycle/readiness.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
 serving "a starting pod counts as one" membership/group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
 serving "one out of reach is not waited for" membership/confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'

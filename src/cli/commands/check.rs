@@ -1,6 +1,6 @@
 //! The `check` command: prints the problems of one sidecar, or of every pod behind a Service.
 
-use crate::api::problems::{PENDING_LABEL, POLICY_ADVICE, ProblemKind};
+use crate::api::problems::{PENDING_LABEL, POLICY_ADVICE, Problem, ProblemKind};
 use crate::api::room::ROOM_HEADER;
 use crate::cli::client::{self, ApiClient, ClientResponse};
 use crate::cli::command_line::CommandLine;
@@ -109,10 +109,16 @@ fn dns_lag(hosts: &[Host], config: &Config) -> Duration {
 fn look_up(hosts: &[Host]) -> CommandResult<Vec<SocketAddr>> {
     let mut addresses = Vec::new();
     for host in hosts {
-        let cannot_find = |why| failed(format!("cannot find the pods of {}: {why}", host.name));
-        addresses.extend(look_up_once(host).map_err(cannot_find)?);
+        addresses.extend(look_up_once(host).map_err(|problem| cannot_find(host, problem))?);
     }
     Ok(addresses)
+}
+
+/// Even a failure of DNS may mean that the Service is gone: the search for an absent name goes on
+/// to nameservers outside the cluster, which may be out of reach.
+fn cannot_find(host: &Host, Problem { seen, remedy, .. }: Problem) -> CommandError {
+    let first_step = "check the name, and apply the Service again if it is gone";
+    failed(format!("cannot find the pods of {}: {seen}; {first_step}; {remedy}", host.name))
 }
 
 /// `--service` has the syntax of `SERVICE_DNS_NAME`, and is parsed as that setting. A name without

@@ -16,7 +16,7 @@ pub use system::Platform;
 
 use crate::config::Host;
 use crate::core::gossip::{Event, Resolution};
-use crate::node::{Counter, Node};
+use crate::node::{Counter, Node, Problem, ProblemKind};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use std::io;
@@ -51,20 +51,26 @@ pub fn real_name(written: &str, is_pod_listed: bool) -> String {
     lock(&DOMAIN).real_name(written, is_pod_listed)
 }
 
-/// All addresses of a host, or why they are unknown.
-pub fn look_up_once(host: &Host) -> Result<Vec<SocketAddr>, &'static str> {
+/// All addresses of a host, or the problem that hides them.
+pub fn look_up_once(host: &Host) -> Result<Vec<SocketAddr>, Problem> {
     if let Some(address) = literal_address(host) {
         return Ok(vec![address]);
     }
 
     let mut answer = Resolution::Unknown;
     let mut resolver = Resolver::new(&host.name, host.port, Arc::new(OperatingSystem));
-    resolver.look_up(None, &mut |resolution| answer = resolution)?;
-    let Resolution::Complete(mut addresses) = answer else { return Err("the answer is truncated") };
+    let failure = resolver.look_up(None, &mut |resolution| answer = resolution).err();
 
-    addresses.sort_unstable();
-    addresses.dedup();
-    Ok(addresses)
+    let kind = match answer {
+        Resolution::Complete(mut addresses) if failure.is_none() => {
+            addresses.sort_unstable();
+            addresses.dedup();
+            return Ok(addresses);
+        }
+        Resolution::NoRecords | Resolution::Unconfirmed => ProblemKind::NotListed,
+        _ => ProblemKind::DnsFailing,
+    };
+    Err(Problem::new(kind, failure.unwrap_or("the answer is truncated").to_owned()))
 }
 
 /// The address of a host whose name is an IP address.

@@ -5,7 +5,8 @@
 
 use super::{Scratch, assert_fails, run_client, stderr, stdout, stdout_of};
 use crate::support::{
-    Client, Cluster, Node, eventually, free_port, fresh_ips, run, same, wait_until,
+    Client, Cluster, HANG_LIMIT, Node, binary_path, clean_command, eventually, free_port,
+    fresh_ips, run, same, skip, wait_until,
 };
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener};
@@ -201,6 +202,27 @@ fn a_refusal_that_stalls_a_roll_out_counts_at_once() {
 }
 
 #[test]
+fn a_pod_with_a_wrong_key_neither_blames_dns_nor_announces_a_timeout() {
+    let addresses = Cluster::addresses(2);
+    let scratch = Scratch::new();
+    let [old_keys, new_keys] =
+        ["old", "new"].map(|name| scratch.file(name, run(&["keygen"], &[]).stdout));
+    let _old = addresses.start(0, &[("GOSSIP_KEY_FILE", &old_keys), ("READY_TIMEOUT", "0s")]);
+
+    let serving = addresses.list_of(&[0]);
+    let settings = [NO_CACHE, ("GOSSIP_KEY_FILE", &new_keys), ("READY_DNS_NAME", &serving)];
+    let new = addresses.start(1, &settings);
+
+    // This line comes after 10 s, and `held_back` would count after 5 s.
+    new.wait_for_log("no exchange for");
+    let log = new.log();
+    assert!(log.contains("not ready as long as peers and this pod refuse each other"), "{log}");
+    assert!(!log.contains("fix DNS") && !log.contains("stops waiting"), "{log}");
+
+    assert_only_problem(&new, "refused", "gossip key");
+}
+
+#[test]
 fn a_refused_write_counts_as_full() {
     let node = Node::alone(&[("MAX_STORE_BYTES", "1KiB")]);
     assert_eq!(node.put("secret-key", vec![0; 2000]).status, 507);
@@ -320,4 +342,55 @@ fn a_pod_that_stays_listed_and_silent_fails_the_check_once_dns_has_had_its_time(
     assert!(stdout(&output).contains("unknown: no response"), "{}", stdout(&output));
     assert_eq!(stderr(&output).matches("waiting for DNS").count(), 1);
     assert!(began.elapsed() >= Duration::from_secs(5));
+}
+
+/// Runs `check --service` beside a nameserver that gives each query the response code `$1`.
+const CHECK_BESIDE_NAMESERVER: &str = r#"
+    ip link set lo up
+    mount --bind "$2" /etc/resolv.conf
+
+    python3 -c '
+import socket, subprocess, sys, threading
+
+server = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+server.bind(("127.0.0.1", 53))
+
+def respond():
+    while True:
+        query, client = server.recvfrom(512)
+        server.sendto(query[:2] + bytes([0x81, 0x80 + int(sys.argv[2])]) + query[4:], client)
+
+threading.Thread(target=respond, daemon=True).start()
+sys.exit(subprocess.call([sys.argv[1], "check", "--service", "my-shop-gossip"]))
+' "$0" "$1"
+"#;
+
+#[test]
+#[ignore = "needs ip, python3 and user namespaces; run by ./test.sh host"]
+fn host_a_service_that_cannot_be_looked_up_gets_the_cure_for_what_dns_has_said() {
+    const SERVER_FAILURE: &str = "2";
+    const NO_SUCH_NAME: &str = "3";
+
+    let scratch = Scratch::new();
+    let resolv_conf = scratch.file("resolv.conf", "nameserver 127.0.0.1\n");
+    let in_namespace = |script: &str, code: &str| {
+        let limit = HANG_LIMIT.as_secs().to_string();
+        let mut command = clean_command("timeout");
+        command.args([&limit, "unshare", "-rnm", "sh", "-ec", script]);
+        command.args([binary_path(), code, &resolv_conf]).output().unwrap()
+    };
+    if !in_namespace("ip link set lo up; python3 -V", "").status.success() {
+        return skip("python3 is missing, or no namespace can be created here");
+    }
+
+    for (code, cure) in
+        [(NO_SUCH_NAME, "the Service must exist"), (SERVER_FAILURE, "check the cluster's DNS")]
+    {
+        let output = in_namespace(CHECK_BESIDE_NAMESERVER, code);
+        assert_fails(
+            &output,
+            1,
+            &["cannot find the pods of my-shop-gossip", "apply the Service", cure],
+        );
+    }
 }

@@ -604,12 +604,14 @@ impl Lifecycle {
         group::larger_pod(members).filter(|_| self.can_be_blocked())
     }
 
-    /// Since when the node has been held back, if it is now. An outgrown node waits for room
-    /// instead, and no timeout ends that wait.
+    /// Since when the node has been held back, if it is now. A node that a peer keeps refusing, or
+    /// has outgrown, waits for that peer instead, and no timeout ends that wait.
     pub fn held_back_since_ms(&self, members: &Members, uptime_ms: u64) -> Option<u64> {
         let since_ms = self.held_back_ms.as_ref()?.start;
-        let has_room = self.outgrown_by(members).is_none();
-        (has_room && self.is_held_back(members, uptime_ms)).then_some(since_ms)
+        let is_recent = |at_ms| uptime_ms < at_ms + self.silence_ms();
+        let is_blocked = self.blocked_at_ms(members).is_some_and(is_recent);
+
+        (!is_blocked && self.is_held_back(members, uptime_ms)).then_some(since_ms)
     }
 
     /// For how long `READY_DNS_NAME` has listed nobody although this node is ready, if that is so.
@@ -868,6 +870,23 @@ mod tests {
         others.record_failed_exchange(at_port(1), Failure::default(), 0);
         assert_eq!(life.poll_readiness(&others, 39_000), Some(Ready::TimedOut), "1 is silent");
         assert!(life.not_ready_reason(&others, 0).is_none());
+    }
+
+    #[test]
+    fn a_refused_node_counts_as_held_back_only_once_the_peer_has_fallen_silent() {
+        let discovery = Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod);
+        let mut others = Members::new(discovery.with_ready_names(&[NameKind::Dns]));
+        for name in [0, 1] {
+            others.record_look_up(name, Resolution::Complete(vec![at_port(1)]), 0);
+        }
+
+        let mut life = starting();
+        assert_eq!(life.poll_readiness(&others, 500), None);
+        assert_eq!(life.held_back_since_ms(&others, 500), Some(500));
+
+        others.record_mutual_refusal(|&peer| peer == at_port(1), 1_000);
+        assert_eq!(life.held_back_since_ms(&others, 30_999), None);
+        assert_eq!(life.held_back_since_ms(&others, 31_000), Some(500));
     }
 
     #[test]
