@@ -92,8 +92,13 @@ impl<'a> TextLines<'a> {
         }
     }
 
+    /// The bytes that have arrived beyond the lines that were read, in the input's own encoding.
+    pub fn buffered(&self) -> &[u8] {
+        self.input.buffer()
+    }
+
     /// Whether reading the next line may have to wait for the writer.
     pub fn may_block(&self) -> bool {
-        !self.input.buffer().contains(&b'\n')
+        !self.buffered().contains(&b'\n')
     }
 }

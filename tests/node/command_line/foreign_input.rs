@@ -233,31 +233,97 @@ fn ordinary_values_and_the_output_of_a_sidecar_get_no_warning() {
     }
 }
 
+/// The lines of a `.env` file, and the value that each stands for.
+const DOTENV_LINES: &[(&str, &str)] = &[
+    ("A=false", "false"),
+    ("B=\"false\"", "false"),
+    ("C='false' # until Monday", "false"),
+    ("D=false # until Monday", "false"),
+    ("export E=false\r", "false"),
+    ("F=\"Zoë # 1\"", "Zoë # 1"),
+    ("G={\"a\": 1}", "{\"a\": 1}"),
+    ("H=", ""),
+    ("I='Hello ${USER}'", "Hello ${USER}"),
+    ("J=\"${A} ${ABSENT:-1} $USER\"", "${A} ${ABSENT:-1} $USER"),
+    ("K=pa${ss}word$(id)", "pa${ss}word$(id)"),
+    ("L='C:\\new'", "C:\\new"),
+    ("M=\"a \\\"b\\\"\nc: d\"", "a \"b\"\nc: d"),
+    ("new-shop=#fff", "#fff"),
+];
+
+/// The command that `import` advises for converting this input, if it advises one.
+fn advised_conversion(node: &Node, input: &str) -> Option<String> {
+    let Import { output, .. } = import(node, "", input.as_bytes());
+    assert_fails(&output, 2, &["of the input"]);
+
+    let refusal = stderr(&output);
+    let (_, advice) = refusal.split_once("convert it with ")?;
+    let (command, _) = advice.split_once(", which").expect("the command ends");
+    Some(command.to_owned())
+}
+
 #[test]
 #[ignore = "needs python-dotenv; run by ./test.sh host"]
-fn host_the_advised_conversion_of_a_dotenv_file_keeps_the_meaning_of_its_values() {
-    let shell = |script: &str| Command::new("sh").args(["-c", script]).output().unwrap();
-    if !shell("python3 -c 'import click, dotenv'").status.success() {
-        return skip("python-dotenv[cli] is not installed");
+fn host_the_advised_conversion_of_a_dotenv_file_keeps_its_values() {
+    let shell = |script: &str| {
+        Command::new("sh").args(["-c", script]).env("USER", "operator").output().unwrap()
+    };
+    if !shell("python3 -c 'import dotenv'").status.success() {
+        return skip("python-dotenv is not installed");
     }
 
-    let file = "# flags\nA=false\nB=\"false\"\nC='false'\nD=false # until Monday\n\
-                export E=false\r\nF=\"Zoë # 1\"\nG={\"a\": 1}\nH=\n";
     let node = Node::alone(&[]);
-    let refusal = stderr(&import(&node, "", file.as_bytes()).output);
-    let (_, advice) = refusal.split_once("convert it with ").expect("there is advice");
-    let (command, _) = advice.split_once(", which").expect("the command ends");
-
     let folder = Scratch::new();
-    let quoted_path = format!("'{}'", folder.file("flags.env", file));
-    let converted = shell(&command.replace("FILE", &quoted_path));
-    let Import { output, stored } = import(&node, "", &converted.stdout);
+    let lines: Vec<&str> = DOTENV_LINES.iter().map(|&(line, _)| line).collect();
+    let expected = DOTENV_LINES.iter().map(|(line, value)| {
+        let (name, _) = line.trim_start_matches("export ").split_once('=').unwrap();
+        format!("{name}={value}\n")
+    });
+    let expected: String = expected.collect();
 
-    assert_notes(&output, &["imported 8 keys"]);
-    assert_eq!(
-        stored,
-        "A=false\nB=false\nC=false\nD=false\nE=false\nF=Zoë # 1\nG={\"a\": 1}\nH=\n"
-    );
+    for beginning in ["", "# flags\n\n", "\u{feff}"] {
+        let file = beginning.to_owned() + &lines.join("\n");
+        let command = advised_conversion(&node, &file).expect("there is advice");
+
+        let quoted_path = format!("'{}'", folder.file("flags.env", &file));
+        let converted = shell(&command.replace("FILE", &quoted_path));
+        let Import { output, stored } = import(&node, "", &converted.stdout);
+
+        assert_notes(&output, &[&format!("imported {} keys", lines.len())]);
+        assert_eq!(stored, expected, "{beginning:?}");
+        assert!(!shell(&command.replace("FILE", "/no/such/file")).status.success());
+    }
+}
+
+#[test]
+fn the_dotenv_converter_is_advised_only_for_input_that_it_reads_correctly() {
+    let node = Node::alone(&[]);
+    for (line, _) in DOTENV_LINES {
+        assert!(advised_conversion(&node, &format!("# flags\n{line}")).is_some(), "{line}");
+    }
+
+    for input in [
+        // Other formats.
+        "# YAML\nshop: on\n",
+        "# JSON\n{\"shop\": \"a=b\"}\n",
+        "# INI\n[shop]\nsale=on\n",
+        "sale=on\n[shop]\nsale=off\n",
+        "title = \"TOML\"\n",
+        "# properties\nshop.name=Zo\\u00eb\n",
+        "list=a,\\\n  b=c\n",
+        "<?xml version=\"1.0\"?>\n",
+        "key,value\nlink,/?a=b\n",
+        "# only a comment\n",
+        "{\"key\":\"a\",\"value\":\"1\"}\nb=2\n",
+        // Values that the converter would change or drop.
+        "A=1\nB='\\\\server'\n",
+        "A=1\nB='C:\\'\n",
+        "A=1\nB= # none\n",
+        "A=1\nB='it'\\''s'\n",
+        "A=1\nB=\"open\n",
+    ] {
+        assert_eq!(advised_conversion(&node, input), None, "{input}");
+    }
 }
 
 #[test]
@@ -290,7 +356,9 @@ fn definitions_for_flagd_get_one_warning_that_names_the_recipe() {
 fn other_input_is_refused_with_its_line_its_cause_and_the_way_out() {
     let node = Node::alone(&[]);
     for (from, input, words) in [
-        ("", "# flags\nSHOP=on\n", ["line 1", ".env", "-m dotenv"]),
+        ("", "# flags\nSHOP=on\n", ["line 1", ".env", "python-dotenv"]),
+        ("", "# flags\nshop: on\n", ["line 1", "YAML", "-o json"]),
+        ("", "# flags\n{\"shop\": 1}\n", ["line 1", "comment", "remove it"]),
         ("", "\nexport SHOP=\"on\"\n", ["line 2", ".env", "quotes, comments"]),
         ("", "apiVersion: v1\nkind: ConfigMap\n", ["line 1", "YAML", "-o json"]),
         ("", r#"{"key":"a","value":"o"#, ["line 1", "cut off", "Export it again"]),

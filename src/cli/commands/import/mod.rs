@@ -5,6 +5,7 @@
 mod snapshot;
 mod json;
 mod splitter;
+mod other_formats;
 mod shapes;
 mod wrappers;
 

@@ -4,6 +4,7 @@
 //! line ends in the middle of a JSON value, as in an indented file, that line and the whole rest of
 //! the input form one piece.
 
+use super::other_formats;
 use crate::api::json_input::{Json, SyntaxError};
 use crate::cli::client::ApiClient;
 use crate::cli::commands::input::{MAX_HELD_BYTES, MAX_HELD_MIB, SHORT_INPUT_BYTES, unreadable};
@@ -72,10 +73,24 @@ impl<'a> Splitter<'a> {
             if piece.ends_within_value() {
                 self.append_remaining_lines(&mut piece)?;
             }
-            piece.check_syntax()?;
-            return Ok(NextPiece::Found(piece));
+            return match piece.syntax_error() {
+                Some(error) => Err(invalid_line(line_number, &self.explain(piece, &error))),
+                None => Ok(NextPiece::Found(piece)),
+            };
         }
         Ok(NextPiece::End)
+    }
+
+    /// Says what is wrong with a piece. If the input does not even begin like JSON, the lines that
+    /// have arrived with the first one help to tell its format.
+    fn explain(&self, piece: JsonPiece, error: &SyntaxError) -> String {
+        let is_first_piece = self.calls == 1;
+        if !is_first_piece || piece.begins_like_json() {
+            return piece.explain(error);
+        }
+
+        let beginning = piece.text + &String::from_utf8_lossy(self.lines.buffered());
+        other_formats::explain_file(&beginning).into()
     }
 
     /// Whether the input holds more than one JSON document, given the `piece` that was just
@@ -201,11 +216,8 @@ impl JsonPiece {
         self.syntax_error().is_some_and(|error| error.is_eof())
     }
 
-    fn check_syntax(&self) -> CommandResult {
-        match self.syntax_error() {
-            Some(error) => Err(invalid_line(self.first_line_number, &self.explain(&error))),
-            None => Ok(()),
-        }
+    fn begins_like_json(&self) -> bool {
+        self.text.trim_start().starts_with(['{', '['])
     }
 
     /// The error for a piece that was too long to be read to its end. A syntax error in the part
@@ -229,8 +241,8 @@ impl JsonPiece {
     /// The rest of a sentence that begins with "line N of the input".
     fn explain(&self, error: &SyntaxError) -> String {
         let first_line = self.text.lines().next().unwrap_or_default().trim();
-        if !first_line.starts_with(['{', '[']) {
-            return explain_other_format(first_line).into();
+        if !self.begins_like_json() {
+            return other_formats::explain_line(first_line).into();
         }
 
         // If one line of NDJSON is cut off, the parser fails on that line or on the next.
@@ -255,24 +267,6 @@ fn jq_filter_for(text: &str) -> &'static str {
 
     let is_of_etcd = members.trim_start().starts_with("\"header\"") && members.contains("\"kvs\"");
     if is_of_etcd { ".kvs[]" } else { "to_entries[]" }
-}
-
-/// Guesses what the input is from a first line that does not begin like JSON.
-fn explain_other_format(line: &str) -> &'static str {
-    let first_separator = line.chars().find(|char| matches!(char, '=' | ':'));
-
-    if line.starts_with(['/', '`']) {
-        "is a comment or a code fence, which JSON does not have: remove it"
-    } else if first_separator == Some(':') {
-        "is not JSON, and looks like YAML: use kubectl get -o json, or yq -o json"
-    } else if first_separator == Some('=') || line.starts_with('#') {
-        // kubectl's `--from-env-file` would keep quotes and comments as a part of the values.
-        "is not JSON, and looks like a .env file: convert it with \
-         python3 -m dotenv -f FILE list --format json, which removes quotes, comments and \
-         \"export\" (pip install 'python-dotenv[cli]')"
-    } else {
-        r#"is not JSON: write {"key":"…","value":"…"} for each key, as export does"#
-    }
 }
 
 /// Whether a text begins like `{"key":…,"value":…}`, and ends before that object does.
