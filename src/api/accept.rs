@@ -3,7 +3,7 @@
 //! The header lists media ranges, such as `text/*;q=0.5`. The `q` is the range's weight, from 0
 //! (not acceptable) to 1.
 
-use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat};
+use crate::api::response::{EVENT_STREAM, JSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat};
 
 /// Weights are counted in thousandths.
 const FULL_WEIGHT: u32 = 1000;
@@ -65,6 +65,15 @@ pub fn acceptable_labels(accept: &str) -> Result<Vec<&'static str>, Response> {
 /// Whether the client accepts plain text, but not raw bytes.
 pub fn insists_on_text(accept: &str) -> bool {
     preferred(accept, &[OCTET_STREAM]).is_none() && preferred(accept, &[PLAIN_TEXT]).is_some()
+}
+
+/// Whether the client asks for a feed: it names the feed's type, and does not prefer `text/*`. A
+/// client that merely accepts any text expects its response to end.
+pub fn asks_for_feed(accept: &str) -> bool {
+    let is_feed = |range: MediaRange| range.subtype.eq_ignore_ascii_case("event-stream");
+    let is_named = accept.split(',').filter_map(MediaRange::parse).any(is_feed);
+
+    is_named && preferred(accept, &[EVENT_STREAM, "text/*"]) == Some(EVENT_STREAM)
 }
 
 /// The weight of the most specific range that matches the media type. Malformed ranges are

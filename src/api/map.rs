@@ -4,7 +4,7 @@ use crate::api::json_input::Json;
 use crate::api::pod_names::PodNames;
 use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
-use crate::api::response::{JSON, OCTET_STREAM, Response, TextFormat};
+use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat};
 use crate::api::room;
 use crate::core::store::{Entry, Observer, Pairs, Put, Store, WallTime};
 use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
@@ -86,15 +86,20 @@ fn find_several<'a>(
 }
 
 /// Gives a body of raw values the first of `media_types` that its content fits: JSON, plain text or
-/// bytes. The map stores no media types. A body that fits none gets a 406.
-pub fn with_fitting_media_type(response: Response, media_types: &[&'static str]) -> Response {
+/// bytes. The map stores no media types. A body that fits none gets a 406, which names `key`.
+pub fn with_fitting_media_type(
+    response: Response,
+    key: &str,
+    media_types: &[&'static str],
+) -> Response {
     if response.status != 200 {
         return response;
     }
 
     match media_types.iter().find(|media_type| is_valid_as(media_type, &response.body)) {
         Some(media_type) => Response { content_type: Some(media_type), ..response },
-        None => Response::not_acceptable(OCTET_STREAM),
+        None if media_types.contains(&PLAIN_TEXT) => Response::unacceptable_value(key, "UTF-8"),
+        None => Response::unacceptable_value(key, "JSON"),
     }
 }
 

@@ -68,6 +68,10 @@ impl PrefixQuery {
 
         let items: Vec<_> =
             page.entries.iter().map(|entry| KeyState::present(entry.key(), entry)).collect();
+        if let Some(refusal) = self.refuse_binary_value(&items) {
+            return Ok(refusal);
+        }
+
         let next = match items.last() {
             Some(last) if page.has_more => self.link_to_page_after(last.key),
             _ => None,
@@ -129,6 +133,9 @@ impl PrefixQuery {
             items.push(item);
         }
 
+        if let Some(refusal) = self.refuse_binary_value(&items) {
+            return Ok(Some(refusal));
+        }
         Ok(Some(Response {
             etag: Some(ETag::Position(position)),
             has_more: Some(has_more),
@@ -144,6 +151,17 @@ impl PrefixQuery {
 
     pub fn scope(&self) -> Scope {
         Scope { prefix: self.listing.prefix.clone(), changed_only: self.changed_only }
+    }
+
+    /// The 406 for the first value that is not UTF-8, if the client accepts only text.
+    fn refuse_binary_value(&self, items: &[KeyState<'_>]) -> Option<Response> {
+        if self.representation != Representation::TextPairs {
+            return None;
+        }
+
+        let is_binary = |value| std::str::from_utf8(value).is_err();
+        let item = items.iter().find(|item| item.value().is_some_and(is_binary))?;
+        Some(Response::unacceptable_value(item.key, "UTF-8"))
     }
 
     fn response_with(

@@ -1,7 +1,7 @@
 //! The formats in which a response returns keys and their values.
 
 use crate::api::pod_names::PodNames;
-use crate::api::response::{JSON, NDJSON, OCTET_STREAM};
+use crate::api::response::{JSON, NDJSON, OCTET_STREAM, PLAIN_TEXT};
 use crate::core::store::{Change, ChangeKind, Entry, Store, Timestamp};
 use crate::text::body::{BodyWriter, measure};
 use crate::text::encoding::Sink;
@@ -14,9 +14,8 @@ pub enum Representation {
     Value,
     /// A `KEY=VALUE` line per key, or just `KEY` for one that is gone.
     Pairs,
-    /// The same lines, for a client that accepts only text. They count as raw bytes until the whole
-    /// body has been found to be UTF-8.
-    PairsIfText,
+    /// The same lines, for a client that accepts only text. Each value has to be UTF-8.
+    TextPairs,
     /// A JSON object that maps keys to values.
     Json,
     /// A JSON object that maps keys to values with their metadata.
@@ -28,7 +27,8 @@ pub enum Representation {
 impl Representation {
     pub(crate) fn media_type(self) -> &'static str {
         match self {
-            Self::Value | Self::Pairs | Self::PairsIfText => OCTET_STREAM,
+            Self::Value | Self::Pairs => OCTET_STREAM,
+            Self::TextPairs => PLAIN_TEXT,
             Self::Json | Self::JsonWithMetadata => JSON,
             Self::Lines => NDJSON,
         }
@@ -75,7 +75,7 @@ impl Representation {
     fn write_item(self, out: &mut BodyWriter, item: &KeyState, names: &PodNames, now: Timestamp) {
         match self {
             Self::Value => out.push_bytes(item.value().unwrap_or_default()),
-            Self::Pairs | Self::PairsIfText => write_pair(out, item),
+            Self::Pairs | Self::TextPairs => write_pair(out, item),
             Self::Json => item.write_json_member(out),
             Self::JsonWithMetadata => item.write_json_with_metadata(out, names, now),
             Self::Lines => item.write_json_line(out, names, now),

@@ -5,8 +5,8 @@
 //! Those routes are as lenient as k8s-gossipcar is, so that its clients keep working.
 
 use crate::api::accept::{
-    acceptable_labels, insists_on_text, negotiate_text_format, preferred, prefers_json,
-    text_format_or_plain,
+    acceptable_labels, asks_for_feed, insists_on_text, negotiate_text_format, preferred,
+    prefers_json, text_format_or_plain,
 };
 use crate::api::decoding::decode_path;
 use crate::api::keys::Keys;
@@ -48,8 +48,11 @@ const MAX_KEY_BUFFER_BYTES: usize = 128;
 /// The route of the OpenFeature Remote Evaluation Protocol.
 const FLAGS_ROUTE: &str = "ofrep/v1/evaluate/flags";
 
-/// The formats of a read by prefix. The first is the default.
+/// The formats of a read by prefix that compete by their weights. The first is the default.
 const PREFIX_MEDIA_TYPES: &[&str] = &[OCTET_STREAM, JSON, NDJSON, EVENT_STREAM];
+
+/// The same without the feed.
+const PAGE_MEDIA_TYPES: &[&str] = &[OCTET_STREAM, JSON, NDJSON];
 
 /// The allowed and the default interval between the heartbeats of a feed.
 const HEARTBEAT_MS: RangeInclusive<u64> = 1_000..=60_000;
@@ -495,7 +498,10 @@ fn get_map(head: &Head<'_>, mut parameters: Parameters<'_>) -> Routed {
     let Some(prefix) = parameters.text("prefix")? else {
         return Err(invalid("no key: GET /map?k=KEY, or several: ?k=A&k=B, or ?prefix=PREFIX"));
     };
-    match preferred(&head.accept(), PREFIX_MEDIA_TYPES) {
+
+    let accept = head.accept();
+    let available = if asks_for_feed(&accept) { PREFIX_MEDIA_TYPES } else { PAGE_MEDIA_TYPES };
+    match preferred(&accept, available) {
         Some(EVENT_STREAM) => get_feed(head, prefix, parameters),
         media_type => get_values(head, prefix, parameters, media_type),
     }
@@ -543,7 +549,7 @@ fn get_feed(head: &Head<'_>, prefix: Cow<'_, str>, mut parameters: Parameters<'_
 }
 
 /// `GET /map?prefix=PREFIX` as a single response. `media_type` is `None` if the client accepts
-/// none of [`PREFIX_MEDIA_TYPES`].
+/// none of [`PAGE_MEDIA_TYPES`].
 fn get_values(
     head: &Head<'_>,
     prefix: Cow<'_, str>,
@@ -571,7 +577,7 @@ fn get_values(
         Some(NDJSON) => Representation::Lines,
         // Text is the last choice whatever its weight, since released versions send JSON to a
         // client that accepts both.
-        None if insists_on_text(&head.accept()) => Representation::PairsIfText,
+        None if insists_on_text(&head.accept()) => Representation::TextPairs,
         _ => return Err(Response::not_acceptable(&PREFIX_MEDIA_TYPES.join(", "))),
     };
 

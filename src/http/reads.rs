@@ -5,7 +5,6 @@
 //! long time slice from its worker, or, in a long poll (a *blocking query*, `?wait=`), a change.
 
 use crate::api::listing::MAX_PAGE_BYTES;
-use crate::api::response::PLAIN_TEXT;
 use crate::api::{
     self, ETag, Listing, Position, Preconditions, PrefixQuery, Representation, Response,
     SizeLimits, TextFormat, flags,
@@ -116,7 +115,9 @@ impl<'r> ReadHandler<'r> {
         if labels.is_empty() {
             return self.read(blocking, read_once);
         }
-        Ok(api::with_fitting_media_type(self.read(blocking, read_once)?, labels))
+
+        // Several keys can always be sent as bytes, so only a single key is ever refused.
+        Ok(api::with_fitting_media_type(self.read(blocking, read_once)?, &keys[0], labels))
     }
 
     /// Lists the keys that have a prefix.
@@ -160,12 +161,7 @@ impl<'r> ReadHandler<'r> {
 
         let read_once: ReadOnce<'_, 'r> =
             &|reader| reader.read_values_once(query, preconditions, is_blocking);
-        let response = self.read(blocking, read_once)?;
-
-        if query.representation == Representation::PairsIfText {
-            return Ok(api::with_fitting_media_type(response, &[PLAIN_TEXT]));
-        }
-        Ok(response)
+        self.read(blocking, read_once)
     }
 
     fn read_values_once(

@@ -47,3 +47,5 @@ mutation "a change outside LOG_CHANGES is logged with those inside" src/http/log
     'if !is_chosen {' 'if !is_chosen && false {' --test node_tests api::changes
 mutation "a deletion of a shorter prefix is not logged" src/http/logged_client.rs \
     ' || logged.starts_with(prefix)' '' --test node_tests api::changes
+mutation "any text opens a feed" src/api/accept.rs \
+    'is_named && preferred(' '(is_named || true) && preferred(' --test node_tests api::text

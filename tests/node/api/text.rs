@@ -28,11 +28,27 @@ fn every_read_declares_utf_8_to_a_client_that_asks_for_text() {
     node.write("é", "Zoë");
 
     for (target, body) in READS {
-        for accept in ["text/plain", "Text/Plain; charset=utf-8", "text/html, text/plain;q=0.1"] {
-            assert_body(&request(&node, "GET", target, accept), TEXT, body);
+        for accept in [
+            "text/plain",
+            "Text/Plain; charset=utf-8",
+            "text/html, text/plain;q=0.1",
+            "text/*",
+            "text/html, TEXT/*;q=0.1",
+            "text/*, text/plain;q=0.5",
+            "text/*, text/event-stream;q=0.5",
+            "*/*, application/*;q=0",
+        ] {
+            // HEAD comes first, since a GET that opened a feed would not end.
             assert_body(&request(&node, "HEAD", target, accept), TEXT, "");
+            assert_body(&request(&node, "GET", target, accept), TEXT, body);
         }
-        for accept in ["", "*/*", "text/plain, */*", "text/plain, application/octet-stream"] {
+        for accept in [
+            "",
+            "*/*",
+            "text/plain, */*",
+            "text/plain, application/octet-stream",
+            "text/*, */*;q=0.1",
+        ] {
             assert_body(&request(&node, "GET", target, accept), BYTES, body);
         }
     }
@@ -68,11 +84,62 @@ fn bytes_that_are_not_utf_8_are_never_declared_as_text() {
 
     let both = request(&node, "GET", "/map?k=a&k=b", "text/plain");
     assert_body(&both, BYTES, b"a=Zo\xc3\xab\nb=Zo\xeb\n");
-    assert_refused(&request(&node, "GET", "/map/b", "text/plain"), 406);
-    assert_refused(&request(&node, "GET", "/map?prefix=", "text/plain"), 406);
+    assert_body(&request(&node, "GET", "/map?k=a&k=b", "text/*"), BYTES, &both.body);
 
     // Only the values in the response count.
     assert_body(&request(&node, "GET", "/map?prefix=&limit=1", "text/plain"), TEXT, "a=Zoë\n");
+}
+
+#[test]
+fn a_value_that_accept_excludes_is_refused_with_its_key_and_a_cure() {
+    let node = Node::alone(&[]);
+    node.write("a", "Zoë");
+    let known = etag(&node.client().get("/map?prefix="));
+
+    let path = "/map/b%22%0A%1B%E2%80%AE";
+    assert_eq!(node.request("PUT", path, b"Zo\xeb").status, 201);
+
+    let changes = [ACCEPT_TEXT, ("If-None-Match", &known)];
+    for (refusal, format) in [
+        (request(&node, "GET", path, "text/plain"), "UTF-8"),
+        (request(&node, "GET", path, "application/json, text/*"), "UTF-8"),
+        (request(&node, "GET", path, JSON), "JSON"),
+        (request(&node, "GET", "/map?prefix=", "text/plain"), "UTF-8"),
+        (request(&node, "GET", "/map?prefix=", "text/*"), "UTF-8"),
+        (node.client().request("GET", "/map?prefix=&wait=60s", &changes, &[]), "UTF-8"),
+    ] {
+        assert_refused(&refusal, 406);
+        assert_eq!(refusal.header("ETag"), None, "a polling client would skip the changes");
+
+        let reason = format!(r#"the value of "b\"\n\u{{1b}}\u{{202e}}" is not {format}"#);
+        assert_eq!(refusal.text(), format!("{reason}: send Accept: {BYTES}\n"));
+    }
+
+    for target in [path, "/map?prefix="] {
+        assert_eq!(request(&node, "HEAD", target, "text/*").status, 406);
+        assert_eq!(request(&node, "GET", target, BYTES).status, 200);
+    }
+}
+
+#[test]
+fn only_a_client_that_names_the_feed_gets_one() {
+    let node = Node::alone(&[]);
+    for accept in [
+        "Text/Event-Stream",
+        "text/*, text/event-stream",
+        "text/event-stream, */*;q=0.5",
+        "text/plain, text/event-stream;q=0.5",
+    ] {
+        let feed = request(&node, "HEAD", "/map?prefix=a", accept);
+        assert_body(&feed, "text/event-stream; charset=utf-8", "");
+    }
+
+    assert_body(
+        &request(&node, "HEAD", "/map?prefix=a", "text/*, application/json;q=0.5"),
+        JSON,
+        "",
+    );
+    assert_eq!(request(&node, "HEAD", "/map?prefix=a", "text/*, text/plain;q=0").status, 406);
 }
 
 #[test]
@@ -87,8 +154,6 @@ fn a_client_that_also_accepts_another_format_gets_that_format() {
     }
 
     assert_body(&request(&node, "HEAD", "/map?k=a&meta=true", "text/plain"), JSON, "");
-    let feed = request(&node, "HEAD", "/map?prefix=a", "text/*");
-    assert_eq!(feed.header("Content-Type"), Some("text/event-stream; charset=utf-8"));
 
     assert_body(&request(&node, "GET", "/map?k=a", "text/plain;q=0"), BYTES, "a=Zoë\n");
     assert_refused(&request(&node, "GET", "/map?prefix=a", "text/plain;q=0"), 406);
