@@ -9,7 +9,11 @@ permissions:
   packages: write
 
 jobs:
+  search:
+    uses: ./.github/workflows/search.yml
+
   publish:
+    needs: search
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     # The binaries of all architectures are built with Debian's compiler.
