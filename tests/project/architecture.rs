@@ -22,6 +22,8 @@ const FOLDERS: [(&str, &[&str]); 11] = [
     ("lib", &["text", "core", "api", "sys", "config", "node", "peer", "http", "daemon", "cli"]),
 ];
 
+const PROGRAMS: [&str; 2] = ["main.rs", "bin/gossip-sidecar-minimal.rs"];
+
 const NO_FOLDERS: [&str; 0] = [];
 
 /// The folders of this crate that a text imports.
@@ -69,7 +71,8 @@ fn folders_import_only_folders_before_them() {
     assert_eq!(forbidden_imports("api/map.rs", bad), ["http"]);
     assert_eq!(forbidden_imports("http/server.rs", bad), NO_FOLDERS);
 
-    for (name, text) in sources().iter().filter(|(name, _)| *name != "main.rs") {
+    // The two programs use the library from outside.
+    for (name, text) in sources().iter().filter(|(name, _)| !PROGRAMS.contains(&name.as_str())) {
         assert_eq!(forbidden_imports(name, text), NO_FOLDERS, "src/{name}");
     }
 
@@ -85,8 +88,8 @@ fn unsafe_code_is_forbidden() {
     let forbids = |text: &str| code(text).contains("\n#![forbid(unsafe_code)]\n");
     assert!(!forbids("\n// #![forbid(unsafe_code)]\n") && !forbids("\n#![deny(unsafe_code)]\n"));
 
-    for name in ["lib", "main"] {
-        assert!(forbids(&sources()[&format!("{name}.rs")]), "{name}.rs");
+    for name in PROGRAMS.into_iter().chain(["lib.rs"]) {
+        assert!(forbids(&sources()[name]), "{name}");
     }
 }
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks what the sidecar is built from: licences that allow it, one version of each crate, all of them from crates.io, and each
+# Checks what the programs are built from: licences that allow it, one version of each crate, all of them from crates.io, and each
 # of them in docs/internals/AUDIT.md. Needs cargo and nothing else.
 #
 # The last line is the verdict: "dependencies: N passed, N failed".
@@ -41,6 +41,7 @@ both 1.0.0|MIT AND GPL-3.0-only
 both 1.0.0|(MIT OR Apache-2.0) AND GPL-3.0-only'
 check "licences that ask for more are found" "$(diff <(unlicensed <<<"$strict") - <<<"$strict")"
 check "licences" "$(unlicensed <<<"$all")"
+check "no tiny_http in the sidecar" "$(tree --no-default-features --features processes | grep '^tiny_http ' || true)"
 check "one version of each crate" "$(cut -d' ' -f1 <<<"$linked" | uniq -d)"
 check "all from crates.io" "$(sed -n 's/^source = "//p' Cargo.lock | grep -v '^registry+https://github.com/rust-lang/crates.io-index"$' || true)"
 check "all in docs/internals/AUDIT.md" "$(cut -d' ' -f1 <<<"$linked" | while read -r name; do

@@ -23,7 +23,7 @@ find_nodes() {
 try() {
     (cd "$scratch" && cargo install --quiet --debug --locked --root "$scratch/$1" "${@:2}")
     check $? "cargo install from $1"
-    same "$(ls "$scratch/$1/bin")" gossip-sidecar "it installs one program"
+    same "$(ls "$scratch/$1/bin" | xargs)" 'gossip-sidecar gossip-sidecar-minimal' "it installs both programs"
     [ $failed -eq 0 ] || verdict package
     "$scratch/$1/bin/gossip-sidecar" demo >"$scratch/$1/output" &
     local demo=$!

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A quick check that a binary works at all: three nodes, curl and the command line. The details are in tests/node.
-# Usage: tests/scripts/smoke.sh BINARY [--minimal]    --minimal is for examples/minimal.rs, which has only PUT and GET /map?k=
+# Usage: tests/scripts/smoke.sh BINARY [--minimal]    --minimal is for gossip-sidecar-minimal, which has only PUT and GET
 # shellcheck source=tests/scripts/lib/nodes.sh
 source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" smoke "${1:?usage: tests/scripts/smoke.sh BINARY}"
 nodes=(1 2 3)
@@ -14,11 +14,7 @@ start() {
     url[$1]=http://$net.$1:8081
 }
 
-if $is_minimal; then
-    for node in "${nodes[@]}"; do start "$node"; done
-else
-    start_nodes "${nodes[@]}"
-fi
+start_nodes "${nodes[@]}"
 for node in "${nodes[@]}"; do eventually "node $node knows that a key is absent" answers "$node" '/map?k=a' 404; done
 
 same "$(put_text 1 a one)" 201 "node 1 takes a key"
@@ -34,6 +30,8 @@ eventually "all nodes have the replacement" all_have_text a three
 same "$(put_text 1 'b+%C3%A9%3D' '')" 201 "an empty value under an encoded key"
 same "$(fetch "${url[1]}/map?k=b%20%c3%a9%3d&k=absent&k=a")" $'b é==\na=three' "several keys, in order and without the absent one"
 same "$(fetch "${url[1]}/map?k=absent")" 'none of these keys is present' "the body of a 404"
+same "$(fetch --request PUT --data blue --write-out '%{http_code}' "${url[1]}/map/sky")" 201 "a key in the path"
+same "$(fetch "${url[1]}/map/sky")" blue "its bare value"
 same "$(status 1 /map) $(put_text 1 'x&k=y' v) $(put_text 1 'x&tll=1s' v)" '422 422 422' "no key, two keys, an unknown parameter"
 same "$(put_text 1 %zz v) $(put_text 1 %ff v) $(put_text 1 "$(printf %01025d 0)" v)" '400 400 400' "keys that are malformed or too long"
 same "$(fetch --http2 --request PUT --data v --write-out '%{http_code}' "${url[1]}/map?k=a-upgrade")" 201 "a client that offers HTTP/2"
@@ -41,7 +39,7 @@ head --bytes 1048577 /dev/zero >"$scratch/too-large"
 same "$(put 1 x "$scratch/too-large")" 413 "a value of more than 1 MiB"
 same "$(status 1 '/map?k=x') $(status 1 /nothing)" '404 404' "a refused write stores nothing; an unknown path"
 
-# The sidecar has conditional requests. The example must not pretend to.
+# The sidecar has conditional requests. The minimal program must not pretend to.
 if $is_minimal; then
     refusal=$'conditional requests are not supported; the sidecar has them\n422'
     for condition in 'If-Match: "another-version"' 'If-None-Match: *' 'if-unmodified-since: Thu, 01 Jan 1970 00:00:00 GMT'; do

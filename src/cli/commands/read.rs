@@ -50,9 +50,11 @@ pub fn get_several(client: &ApiClient<'_>, keys: &[&str]) -> CommandResult {
             note_deletions(client, keys, &values);
             if is_json { print(&response.body) } else { print_values(keys, &values) }
         }
-        // JSON may be too long for a response although lines are not. examples/minimal.rs has only
-        // lines.
-        None if !is_json && matches!(response.status, 200 | 413) => get_as_lines(client, keys),
+        // JSON may be too long for a response although lines are not. The minimal program has only
+        // lines: it answers 406, and its earlier versions 200.
+        None if !is_json && matches!(response.status, 200 | 406 | 413) => {
+            get_as_lines(client, keys)
+        }
         None => print(&response.require_success()?.body),
     }
 }

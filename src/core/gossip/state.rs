@@ -1,7 +1,7 @@
 //! What a node knows besides its store: its peers, its readiness, and whether it was away.
 //!
 //! Most events concern all three, and a part that misses one can bring deleted keys back. So each
-//! such event is one method here, and the sidecar, the simulator and `examples/minimal.rs` all call
+//! such event is one method here, and the sidecar, the simulator and the minimal program all call
 //! these methods.
 
 use super::lifecycle::{Lifecycle, NodeSettings, Now, Ready, Rejoin};

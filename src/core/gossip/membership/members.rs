@@ -523,7 +523,7 @@ impl Members {
     }
 
     /// Numbers a call that asks about this revision. Returns the want that the call satisfies.
-    pub(crate) fn begin_call(&mut self, address: SocketAddr, revision: u64) -> Option<Priority> {
+    pub fn begin_call(&mut self, address: SocketAddr, revision: u64) -> Option<Priority> {
         let asked = SyncPoint { call: self.next_call, revision };
         self.next_call += 1;
         self.plan(address)?.record_begun(asked)

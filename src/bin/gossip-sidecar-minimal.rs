@@ -1,0 +1,719 @@
+//! The whole design in one file: a node that keeps one key-value map the same in all pods. It forms
+//! a group with its own kind, or with *the sidecar*, the full program. See `docs/MINIMAL.md`.
+//!
+//! 1. **The map** is a hash map behind a mutex.
+//! 2. **HTTP**: a pool of threads serves `PUT` and `GET /map?k=KEY`, on `tiny_http`.
+//! 3. **Gossip**: every second, a background thread picks a random peer from DNS, and calls it.
+//! 4. **The exchange**: the two nodes compare hashes of their maps, and send each other the entries
+//!    that differ. Both keep the greater *version*: the time of the write, then the writer's id.
+//!
+//! This file has the threads and sockets. The rules are in the sidecar's *core*, which does no I/O.
+//! A new node copies the map from a peer, is then *ready*, and *joins* by telling all peers so. At
+//! its end it *drains*: it hands its last writes over.
+
+#![forbid(unsafe_code)]
+#![cfg(target_os = "linux")]
+
+use gossip_sidecar::internals::api::{self, Head, Header, Operation, Representation, Response};
+use gossip_sidecar::internals::config::{COMMIT, Config, SETTINGS, VERSION};
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Next};
+use gossip_sidecar::internals::core::gossip::{
+    Drain, DrainPhase, Epoch, Failure, FreezeDetector, GossipState, HEARTBEAT_MS, Now, Resolution,
+    answer_about_peers, is_own_address,
+};
+use gossip_sidecar::internals::core::store::{Put, Store};
+use gossip_sidecar::internals::core::wire::{Message, Refusal};
+use gossip_sidecar::internals::node::{empty_store, gossip_state, wall_time};
+use gossip_sidecar::internals::peer::real_name;
+use gossip_sidecar::internals::sys::{self, Pool, Signals, keep_accepting, spawn};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::error::Error;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use std::{env, env::consts::ARCH, panic, process, thread};
+use tiny_http::{Method, Request, Server, StatusCode};
+
+const PROGRAM: &str = "gossip-sidecar-minimal";
+
+/// Any other setting of the sidecar is refused: ignoring it could expose or lose the map.
+const HONOURED_SETTINGS: &str = "CLIENT_PORT CLIENT_BIND METRICS_BIND PEER_PORT PEER_BIND CLUSTER \
+    SERVICE_DNS_NAME READY_DNS_NAME DNS_CACHE_TIME MY_POD_IP MY_POD_NAME SYNC_INTERVAL LOG_LEVEL \
+    MAX_KEY_BYTES MAX_VALUE_BYTES MAX_STORE_BYTES TOMBSTONE_TTL READY_TIMEOUT DRAIN_TIMEOUT";
+
+type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
+
+pub fn main() {
+    let arguments: Vec<String> = env::args().skip(1).collect();
+    let outcome = read_settings().and_then(|config| match arguments.join(" ").as_str() {
+        "" | "serve" => run(config),
+        "health" => ask_running_node(&config, "/healthz"),
+        "health --ready" => ask_running_node(&config, "/readyz"),
+        "--version" => Ok(writeln!(io::stdout(), "{PROGRAM} {VERSION} (commit {COMMIT}, {ARCH})")?),
+        _ => Err("it takes no flags; the commands are serve, health [--ready], --version".into()),
+    });
+
+    log::logger().flush();
+    if let Err(error) = outcome {
+        eprintln!("{PROGRAM}: {error}");
+        process::exit(1);
+    }
+}
+
+fn read_settings() -> Result<Config> {
+    let variable = |name: &str| Some(env::var_os(name)?.to_string_lossy().into_owned());
+    for name in SETTINGS.map(|setting| setting.name) {
+        let is_honoured = HONOURED_SETTINGS.split(' ').any(|honoured| honoured == name);
+        if !is_honoured && variable(name).is_some_and(|value| !value.is_empty()) {
+            return Err(format!("{name} is set: unset it, or run the sidecar").into());
+        }
+    }
+
+    // `tiny_http` limits neither connections nor the size of a head, so no stranger may reach it.
+    let config = Config::new(variable)?;
+    if config.exposed_address().is_some() {
+        return Err("CLIENT_BIND must be a loopback address, such as 127.0.0.1".into());
+    }
+    Ok(config)
+}
+
+/// Starts all threads, waits for SIGTERM, and drains.
+fn run(config: Config) -> Result<()> {
+    let signals = Signals::new()?;
+    sys::start_logging(config.log_level)?;
+
+    // A node that has lost a thread may be deaf for good. So it exits, and Kubernetes restarts it.
+    static HAS_PANICKED: AtomicBool = AtomicBool::new(false);
+    panic::set_hook(Box::new(|panic| {
+        log::error!("{panic}");
+        HAS_PANICKED.store(true, Relaxed);
+    }));
+
+    // `tiny_http` takes two file descriptors for each client, and the usual limit is only 1024.
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+
+    let node: &'static Node = Box::leak(Box::new(Node::new(config)));
+    let bind = |addresses, port, ips| sys::bind_all(addresses, sys::CLIENT_BACKLOG, port, ips);
+    for listener in bind(&node.config.peer_bind_addresses, "PEER_PORT", "PEER_BIND")? {
+        listen_for_peers(node, listener)?;
+    }
+    for listener in bind(&node.config.metrics_addresses, "METRICS_BIND", "METRICS_BIND")? {
+        listen_for_probes(node, listener)?;
+    }
+    listen_for_clients(node, bind(&node.config.client_addresses, "CLIENT_PORT", "CLIENT_BIND")?)?;
+    spawn("gossip", || gossip(node))?;
+    log::info!("{PROGRAM} {VERSION} started");
+
+    let heartbeat = Duration::from_millis(HEARTBEAT_MS);
+    while signals.wait(heartbeat).is_none() && !HAS_PANICKED.load(Relaxed) {
+        node.lock().heartbeat();
+    }
+
+    drain(node);
+    if HAS_PANICKED.load(Relaxed) { Err("a thread has failed".into()) } else { Ok(()) }
+}
+
+// --- 1. The map, behind a mutex ---
+
+/// What all threads share.
+struct Node {
+    config: Config,
+    started: Instant,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// The hash map: each key's value and version. A key that a sidecar has deleted leaves a
+    /// *tombstone* for a day, which spreads like a value.
+    store: Store,
+    /// Who the peers are, and whether this node has copied the map from one of them yet.
+    group: GossipState,
+    /// Notices that the process was frozen, as in a paused VM. That begins a new *epoch*, and input
+    /// from an older connection is rejected: its keys may have been deleted long since.
+    freeze_detector: FreezeDetector,
+    /// When the mutex was locked. The core reads no clock itself.
+    now: Now,
+}
+
+impl Node {
+    fn new(config: Config) -> Self {
+        let writer_id = fastrand::u32(..);
+        let state = State {
+            store: empty_store(&config, writer_id),
+            group: gossip_state(&config),
+            freeze_detector: FreezeDetector::default(),
+            now: Now::default(),
+        };
+        Self { config, started: Instant::now(), state: Mutex::new(state) }
+    }
+
+    /// After `let State { .. } = &mut *node.lock()`, the lock is held to the end of the block. No
+    /// thread waits for the network meanwhile.
+    fn lock(&self) -> MutexGuard<'_, State> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Now { wall: wall_time(), uptime_ms: self.started.elapsed().as_millis() as u64 };
+
+        state.now = now;
+        state.store.note_time(now.wall, now.uptime_ms);
+        state
+    }
+
+    /// Writes to this node's map only. The peers get the value in later exchanges.
+    fn put(&self, key: &str, value: Vec<u8>) -> Response {
+        let State { store, now, .. } = &mut *self.lock();
+        let ttl = None;
+        match store.put(key, value, ttl, now.wall) {
+            Put::Created(_) => Response::empty(201),
+            Put::Replaced(_) => Response::empty(204),
+            Put::Closed => Response::problem(503, "draining: writes are no longer accepted"),
+            Put::Full | Put::EndOfTime => Response::problem(507, "the map cannot take this write"),
+        }
+    }
+
+    /// Returns the bare value of one key, or a line `KEY=VALUE` for each key that is present.
+    fn get(&self, keys: &[String], form: Representation) -> Response {
+        let State { store, group, now, .. } = &*self.lock();
+
+        let mut body = Vec::new();
+        for key in keys {
+            match store.get(key, now.wall) {
+                Some(value) if form == Representation::Value => {
+                    return Response::ok(api::OCTET_STREAM, value.to_vec());
+                }
+                Some(value) => body.extend([key.as_bytes(), b"=", value, b"\n"].concat()),
+                None if group.may_lack_keys(now.uptime_ms) => {
+                    return Response::problem(503, "starting: the map has not been copied yet");
+                }
+                None => {}
+            }
+            if keys.len() > 1 && body.len() > self.config.max_response_bytes() {
+                return Response::problem(413, "the response is too large: ask for fewer keys");
+            }
+        }
+
+        if body.is_empty() {
+            return Response::problem(404, "none of these keys is present");
+        }
+        Response::ok(api::OCTET_STREAM, body)
+    }
+
+    fn value_bytes(&self, keys: &[String]) -> usize {
+        let State { store, now, .. } = &*self.lock();
+        keys.iter().filter_map(|key| store.get(key, now.wall)).map(<[u8]>::len).sum()
+    }
+
+    fn probe(&self, probe: &Operation) -> Response {
+        let State { group, now, .. } = &*self.lock();
+        match group.lifecycle.not_ready_reason(&group.members, now.uptime_ms) {
+            Some(reason) if *probe == Operation::Readyz => Response::problem(503, reason),
+            _ => Response::ok(api::PLAIN_TEXT, b"ok\n".into()),
+        }
+    }
+}
+
+// --- 2. HTTP ---
+
+/// Each thread of a pool holds one body at most, so these numbers also limit the memory.
+const HTTP_THREADS: usize = 4;
+const UPLOAD_THREADS: usize = 5;
+const DOWNLOAD_THREADS: usize = 2;
+const PROBE_THREADS: usize = 32;
+
+/// What the kernel may queue on a connection, since that counts as this process's memory.
+const SOCKET_BUFFER_BYTES: usize = 8 * 1024;
+/// `tiny_http` reads a body of up to this size before it hands the request over.
+const BUFFERED_BODY_BYTES: usize = 1024;
+const MAX_PROBE_BYTES: u64 = 4096;
+const UNREAD_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// `tiny_http` reads the heads of requests, and pools of threads answer them. A slow client holds a
+/// thread only while a large body moves, so such requests have pools of their own.
+fn listen_for_clients(node: &'static Node, listeners: Vec<TcpListener>) -> Result<()> {
+    let pool = |threads| Pool::start("http", threads, |request| serve(node, request));
+    let pools = [pool(HTTP_THREADS)?, pool(UPLOAD_THREADS)?, pool(DOWNLOAD_THREADS)?];
+
+    for listener in listeners {
+        // `tiny_http` hides its sockets, but each inherits the options of its listener.
+        let socket = socket2::SockRef::from(&listener);
+        socket.set_tcp_nodelay(true)?;
+        socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+        let _ = socket.set_tcp_notsent_lowat(SOCKET_BUFFER_BYTES as u32);
+        let _ = socket.set_tcp_user_timeout(Some(UNREAD_RESPONSE_TIMEOUT));
+
+        let server = Server::from_listener(listener, None).map_err(|error| error.to_string())?;
+        let [others, uploads, downloads] = pools.clone();
+        let is_large = |keys: &[String]| node.value_bytes(keys) > SOCKET_BUFFER_BYTES;
+        spawn("dispatch", move || {
+            loop {
+                let request = server.recv().expect("tiny_http accepts no more clients");
+                match route(node, &request) {
+                    _ if has_unread_body(&request) => uploads.run(request),
+                    Ok(Operation::Get { keys, .. }) if is_large(&keys) => downloads.run(request),
+                    _ => others.run(request),
+                }
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Asks the sidecar's router what a request means, so that it means the same to both programs.
+fn route(node: &Node, request: &Request) -> Result<Operation, Response> {
+    let headers = Vec::from_iter(request.headers().iter().map(|header| Header {
+        name: header.field.as_str().as_str(),
+        value: header.value.as_bytes(),
+    }));
+    let head = Head::new(request.method().as_str(), request.url(), &headers);
+    api::parse(&head, node.config.max_key_bytes, String::new())
+}
+
+fn serve(node: &Node, mut request: Request) {
+    let operation = route(node, &request);
+    let body = read_body(&mut request, node.config.max_value_bytes);
+    let method = request.method().clone();
+    let connection = if is_upgrade(&request) { "close" } else { &header(&request, "Connection") };
+
+    // `flush` blocks until the connection's earlier responses are out, so requests run in order.
+    let mut client = request.into_writer();
+    let _ = client.flush();
+
+    let response = match (operation, body) {
+        (Ok(operation), Ok(body)) => carry_out(node, operation, body),
+        (Err(error), _) | (_, Err(error)) => error,
+    };
+    let _ = respond(client, response, method == Method::Head, connection);
+}
+
+fn carry_out(node: &Node, operation: Operation, body: Vec<u8>) -> Response {
+    use Operation::{Delete, DeletePrefix, Get, Healthz, Put, PutForm, Readyz};
+    use Representation::{Pairs, Value};
+
+    let (status, features) = match operation {
+        Get { preconditions, .. } | Put { preconditions, .. } if !preconditions.is_empty() => {
+            (422, "conditional requests")
+        }
+        Put { key, ttl_ms: None, replicas: None, .. } => return node.put(&key, body),
+        Get { keys, representation: form @ (Pairs | Value), wait_ms: None, .. } => {
+            return node.get(&keys, form);
+        }
+        Healthz | Readyz => return node.probe(&operation),
+
+        Get { wait_ms: None, .. } => (406, "JSON and metadata"),
+        Get { .. } | Put { .. } => (422, "ttl, replicas and wait"),
+        Delete { .. } | DeletePrefix { .. } | PutForm { .. } => (405, "DELETE and POST"),
+        _ => (501, "prefixes, lists, flags and metrics"),
+    };
+    Response::problem(status, format!("{features} are not supported; the sidecar has them"))
+}
+
+/// Reads to the end even of a body that is too large, since the next request begins there.
+fn read_body(request: &mut Request, max_bytes: usize) -> Result<Vec<u8>, Response> {
+    use chunked_transfer::Decoder;
+
+    let declared_bytes = request.body_length().unwrap_or(0);
+    let mut reader: Box<dyn Read> = match header(request, "Transfer-Encoding").as_str() {
+        "" => Box::new(request.as_reader().take(declared_bytes as u64)),
+        "chunked" if is_upgrade(request) => Box::new(Decoder::new(request.as_reader())),
+        "chunked" => Box::new(request.as_reader()),
+        _ => return Err(Response::problem(501, "the only Transfer-Encoding is chunked")),
+    };
+
+    let mut body = Vec::with_capacity(declared_bytes.min(max_bytes));
+    let kept = reader.by_ref().take(max_bytes as u64).read_to_end(&mut body);
+    let excess_bytes = kept.and_then(|_| io::copy(&mut reader, &mut io::sink()));
+    match excess_bytes {
+        Ok(0) if body.len() >= declared_bytes => Ok(body),
+        Ok(1..) => Err(Response::problem(413, "the value is larger than MAX_VALUE_BYTES")),
+        _ => Err(Response::problem(400, "the body is incomplete")),
+    }
+}
+
+/// A `tiny_http::Response` would drop the header `Connection`, so this writes the bytes itself.
+fn respond(mut to: impl Write, response: Response, is_head: bool, connection: &str) -> Result<()> {
+    let Response { status, content_type, body, .. } = response;
+    write!(to, "HTTP/1.1 {status} {}\r\n", StatusCode(status).default_reason_phrase())?;
+
+    let length = body.len().to_string();
+    let headers = [
+        ("Content-Length", if status == 204 { "" } else { &length }),
+        ("Content-Type", content_type.unwrap_or_default()),
+        ("Allow", if status == 405 { "GET, HEAD, PUT" } else { "" }),
+        ("Connection", connection),
+    ];
+    for (name, value) in headers.iter().filter(|(_, value)| !value.is_empty()) {
+        write!(to, "{name}: {value}\r\n")?;
+    }
+
+    to.write_all(b"\r\n")?;
+    to.write_all(if is_head { &[] } else { &body })?;
+    Ok(to.flush()?)
+}
+
+/// Java's client asks for an upgrade to HTTP/2. `tiny_http` then leaves the body unread and
+/// undecoded, and hangs up after the response.
+fn is_upgrade(request: &Request) -> bool {
+    header(request, "Connection").contains("upgrade")
+}
+
+fn has_unread_body(request: &Request) -> bool {
+    let may_be_buffered = !is_upgrade(request) && header(request, "Expect").is_empty();
+    let buffered_bytes = if may_be_buffered { BUFFERED_BODY_BYTES } else { 0 };
+    request.body_length() > Some(buffered_bytes) || !header(request, "Transfer-Encoding").is_empty()
+}
+
+/// The header's value in lower case; empty if it is absent.
+fn header(request: &Request, name: &'static str) -> String {
+    let header = request.headers().iter().find(|header| header.field.equiv(name));
+    header.map(|header| header.value.as_str().to_ascii_lowercase()).unwrap_or_default()
+}
+
+/// The kubelet's probes come over the network, so they must not reach `tiny_http`.
+fn listen_for_probes(node: &'static Node, listener: TcpListener) -> io::Result<()> {
+    let pool = Pool::start("probe", PROBE_THREADS, |tcp| drop(answer_probe(node, &tcp)))?;
+    let mut accept = move || listener.accept().map(|(tcp, _)| pool.run(tcp));
+    spawn("accept", move || keep_accepting("probes", &mut accept))
+}
+
+fn answer_probe(node: &Node, tcp: &TcpStream) -> Result<()> {
+    tcp.set_read_timeout(Some(SILENCE_TIMEOUT))?;
+    let lines = BufReader::new(tcp.take(MAX_PROBE_BYTES)).lines().map_while(Result::ok);
+    let head: String = lines.take_while(|line| !line.is_empty()).collect();
+
+    let response = match head.split(' ').nth(1) {
+        Some("/healthz") => node.probe(&Operation::Healthz),
+        Some("/readyz") => node.probe(&Operation::Readyz),
+        _ => Response::problem(501, "this port has only /healthz and /readyz"),
+    };
+    respond(io::BufWriter::new(tcp), response, head.starts_with("HEAD"), "close")
+}
+
+/// The command `health`, for the startup probe: the image has no curl.
+fn ask_running_node(config: &Config, path: &str) -> Result<()> {
+    let response = gossip_sidecar::client::request(config.client_addresses[0], "GET", path, b"")?;
+    let reason = String::from_utf8_lossy(&response.body);
+    if response.status == 200 { Ok(()) } else { Err(reason.trim_end().into()) }
+}
+
+// --- 3. Gossip ---
+
+const PEER_THREADS: usize = 64;
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Longer than a sidecar keeps an idle connection.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+/// The pause between the rounds of a node that is joining or draining.
+const SHORT_PAUSE: Duration = Duration::from_millis(100);
+/// musl may cut a DNS answer short without saying so, at about 512 bytes with all overhead.
+const FULL_ANSWER_BYTES: usize = 400;
+
+/// Each round makes the map equal to that of one peer. All nodes do that, so the number of nodes
+/// that have a write multiplies with each round.
+fn gossip(node: &Node) {
+    loop {
+        look_up_peers(node);
+        call_all(node, &choose_peers(node));
+
+        let pause = node.lock().end_round(node.config.sync_interval);
+        thread::sleep(pause.mul_f32(0.5 + fastrand::f32()));
+    }
+}
+
+/// One random peer; or all, while this node is new or has been cut off for long.
+fn choose_peers(node: &Node) -> Vec<SocketAddr> {
+    let State { group, now, .. } = &mut *node.lock();
+    let peers = group.members.addresses();
+
+    let is_new = !group.lifecycle.has_map() || !group.members.has_joined();
+    if is_new || group.params(*now).is_isolated {
+        return peers;
+    }
+    fastrand::choice(peers).into_iter().collect()
+}
+
+/// One headless Service lists all pods, and another the ready ones, for whose map a new pod waits.
+/// The core says when a name is due: every 10 s, and sooner while pods come and go.
+fn look_up_peers(node: &Node) {
+    let hosts = node.config.service.iter().chain(&node.config.ready_service);
+    for (index, host) in hosts.enumerate() {
+        let due_ms = node.lock().group.members.discovery.due_ms(index);
+        if node.lock().now.uptime_ms < due_ms {
+            continue;
+        }
+
+        // Manifests say `cluster.local`, but the cluster may have another domain.
+        let has_found_itself = node.lock().group.members.discovery.lists_us();
+        let answer = look_up(&real_name(&host.name, has_found_itself), host.port);
+
+        let State { group, now, .. } = &mut *node.lock();
+        group.record_look_up(index, answer, now.uptime_ms);
+    }
+}
+
+fn look_up(name: &str, port: u16) -> Resolution {
+    // A Service without pods has no name, whereas an outage of DNS says nothing about the pods.
+    // `std` tells the two apart only in the words of the C library. These are musl's and glibc's.
+    let denials = ["does not resolve", "no usable address", "not known", "No address associated"];
+    let is_denial = |error: &str| denials.iter().any(|denial| error.contains(denial));
+
+    let addresses: Vec<SocketAddr> = match (name, port).to_socket_addrs() {
+        Ok(addresses) => addresses.collect(),
+        Err(error) if is_denial(&error.to_string()) => return Resolution::NoRecords,
+        Err(error) => {
+            log::warn!("{name}: {error}");
+            return Resolution::Unknown;
+        }
+    };
+
+    // In an answer, each address has 12 bytes of overhead.
+    let record_bytes = addresses.iter().map(|address| if address.is_ipv4() { 16 } else { 28 });
+    let is_whole = name.len() + record_bytes.sum::<usize>() < FULL_ANSWER_BYTES;
+    if is_whole { Resolution::Complete(addresses) } else { Resolution::Truncated(addresses) }
+}
+
+/// The last rounds, with every peer. They are repeated until peers have confirmed all writes.
+fn drain(node: &Node) {
+    let timeout_ms = node.config.drain_timeouts.hand_over.as_millis() as u64;
+    let drain = {
+        let State { store, group, now, .. } = &mut *node.lock();
+        Drain::begin(store, group, now.uptime_ms, timeout_ms)
+    };
+
+    loop {
+        let peers = node.lock().group.members.addresses();
+        call_all(node, &peers);
+
+        let phase = {
+            let State { store, group, now, .. } = &mut *node.lock();
+            drain.poll(store, &group.members, now.uptime_ms)
+        };
+        match phase {
+            DrainPhase::Over(reason) => return log::info!("exiting: {reason:?}"),
+            _ => thread::sleep(SHORT_PAUSE),
+        }
+    }
+}
+
+/// Each further peer gets a thread, so that dead addresses time out side by side.
+fn call_all(node: &Node, peers: &[SocketAddr]) {
+    let try_call = |peer| call(node, peer).map_err(|error| node.lock().fail_call(peer, error));
+    thread::scope(|threads| {
+        for &peer in peers.iter().skip(1) {
+            threads.spawn(move || try_call(peer));
+        }
+        peers.first().copied().map(try_call)
+    });
+}
+
+fn call(node: &Node, peer: SocketAddr) -> Result<()> {
+    let epoch = node.lock().heartbeat();
+    let tcp = TcpStream::connect_timeout(&peer, CONNECT_TIMEOUT)?;
+
+    // DNS lists this node too.
+    if is_own_address(&node.config.peer_bind_addresses, tcp.local_addr()?.ip(), peer) {
+        node.lock().group.members.add_own_address(peer);
+        return Ok(());
+    }
+
+    // Calls take turns, or every peer would send a new node the whole map at once. Only a drain
+    // does not, since it has no time to wait behind a peer that hangs.
+    static TURN: Mutex<()> = Mutex::new(());
+    let is_draining = node.lock().store.is_draining();
+    let _turn = (!is_draining).then(|| TURN.lock());
+
+    // The first exchange is in version 1 of the protocol, which every release speaks. The second is
+    // in a later one, and records how much of this map the peer has. If this node is ever away for
+    // longer than tombstones last, that tells it which of its keys sidecars have deleted.
+    let mut connection = Connection { tcp: BufReader::new(tcp), epoch };
+    let mut previous = None;
+    for _ in 0..2 {
+        let mut exchange = node.lock().begin_call(peer, previous);
+        connection.converse(node, &mut exchange, Next::Speak)?;
+        node.lock().end_call(peer, &exchange);
+        previous = Some(exchange);
+    }
+    Ok(())
+}
+
+fn listen_for_peers(node: &'static Node, listener: TcpListener) -> io::Result<()> {
+    let pool = Pool::start("peer", PEER_THREADS, |connection| drop(answer(node, connection)))?;
+
+    let mut epoch_of_last_call = Epoch::default();
+    let mut accept = move || {
+        let tcp = BufReader::new(listener.accept()?.0);
+        let accepted = node.lock().accept(&mut epoch_of_last_call);
+        if let Some(epoch) = accepted {
+            pool.run(Connection { tcp, epoch });
+            return Ok(());
+        }
+
+        // Hang up on all calls that have queued up while this process was frozen.
+        listener.set_nonblocking(true)?;
+        listener.incoming().map_while(Result::ok).for_each(drop);
+        listener.set_nonblocking(false)
+    };
+    spawn("accept", move || keep_accepting("peers", &mut accept))
+}
+
+/// Answers a peer's call, which may bring one exchange after another.
+fn answer(node: &Node, mut connection: Connection) -> Result<()> {
+    // The caller listens on the same port as this node, if both are pods of one Service.
+    let ip = connection.tcp.get_ref().peer_addr()?.ip().to_canonical();
+    let caller = SocketAddr::new(ip, node.config.peer_bind_addresses[0].port());
+
+    loop {
+        connection.tcp.get_ref().set_read_timeout(Some(IDLE_TIMEOUT))?;
+        if connection.tcp.fill_buf()?.is_empty() {
+            return Ok(());
+        }
+
+        let mut exchange = node.lock().begin_answer();
+        connection.converse(node, &mut exchange, Next::Listen)?;
+
+        let State { group, now, .. } = &mut *node.lock();
+        group.record_inbound_call(caller, &exchange.summary(), now.uptime_ms);
+    }
+}
+
+// --- 4. The exchange ---
+
+struct Connection {
+    tcp: BufReader<TcpStream>,
+    epoch: Epoch,
+}
+
+impl Connection {
+    /// Runs one *push-pull* exchange, on either side. The caller (`>`) and its peer take turns:
+    ///
+    /// ```text
+    /// > hello … HASH             This is the hash of my map. (An equal map answers `done`.)
+    /// < row - HASHES             Mine differs. These are the hashes of its 16 parts.
+    /// > list 1 KEY:VERSION …     Part 1 differs. These are my keys there, as hashes.
+    /// < put VERSION …            The pull: an entry that you lack, or that is newer here.
+    /// < want KEY                 Yours is newer, or I lack it.
+    /// > put VERSION …            The push: that entry.
+    /// < done …
+    /// ```
+    fn converse(&mut self, node: &Node, exchange: &mut Exchange, mut next: Next) -> Result<()> {
+        let tcp = self.tcp.get_ref();
+        tcp.set_nodelay(true)?;
+        tcp.set_read_timeout(Some(SILENCE_TIMEOUT))?;
+        tcp.set_write_timeout(Some(SILENCE_TIMEOUT))?;
+        let _ = socket2::SockRef::from(tcp).set_tcp_notsent_lowat(SOCKET_BUFFER_BYTES as u32);
+
+        loop {
+            next = match next {
+                Next::Speak => self.speak(node, exchange)?,
+                Next::Listen => self.listen(node, exchange)?,
+                Next::Over => return Ok(()),
+            };
+        }
+    }
+
+    /// Sends the next few lines: hashes, versions, or entries from the map.
+    fn speak(&mut self, node: &Node, exchange: &mut Exchange) -> Result<Next> {
+        // Many new pods may ask at once, so only one large value at a time is copied for sending.
+        static LARGE_VALUE: Mutex<()> = Mutex::new(());
+        let _turn = exchange.sends_large_next().then(|| LARGE_VALUE.lock());
+
+        // A DNS cache may hide new pods from the caller, so it asks which pods this node knows.
+        if exchange.is_asked_about_peers() {
+            let State { group, now, .. } = &*node.lock();
+            let own = node.config.peer_bind_addresses[0];
+            answer_about_peers(exchange, &group.members, own, now.uptime_ms);
+        }
+
+        let lines = exchange.reply(&mut node.lock().store);
+        self.tcp.get_mut().write_all(&lines.bytes)?;
+        Ok(lines.next)
+    }
+
+    /// Reads one message. If that is an entry with a greater version, it goes into the map.
+    fn listen(&mut self, node: &Node, exchange: &mut Exchange) -> Result<Next> {
+        let message = Message::read(&mut self.tcp)?;
+        let received = {
+            let State { store, freeze_detector, now, .. } = &mut *node.lock();
+            let fresh = freeze_detector.check_input(self.epoch, now.uptime_ms)?;
+            exchange.receive(store, message, fresh, now.wall)
+        };
+
+        // Tell the peer why the exchange ends, for example because its `CLUSTER` differs.
+        if let Err(refusal) = received {
+            let mut line = Vec::new();
+            Message::Refuse(refusal).write(&mut line);
+            let _ = self.tcp.get_mut().write_all(&line);
+        }
+        Ok(received?)
+    }
+}
+
+// --- Bookkeeping: what the core must hear of rounds and calls ---
+
+impl State {
+    /// Makes the node ready if no peer is left to wait for, and drops old tombstones. Returns the
+    /// pause until the next round.
+    fn end_round(&mut self, interval: Duration) -> Duration {
+        if let Some(reason) = self.group.poll_readiness(self.now.uptime_ms) {
+            log::info!("ready: {reason:?}");
+        }
+        while self.group.purge_store(&mut self.store, self.now.wall) > 0 {}
+
+        match (self.group.lifecycle.is_ready(), self.group.members.has_joined()) {
+            (false, _) => interval.min(Duration::from_secs(1)),
+            (true, false) => SHORT_PAUSE,
+            (true, true) => interval,
+        }
+    }
+
+    fn begin_call(&mut self, peer: SocketAddr, previous: Option<Exchange>) -> Exchange {
+        let Self { store, group, now, .. } = self;
+        let awaited_revision = 0;
+        group.members.begin_call(peer, awaited_revision);
+        let (mut params, known_to_peer) = group.prepare_call(peer, *now);
+
+        // A second exchange uses the features that the peer has offered in the first.
+        let previous = previous.map(|exchange| exchange.summary());
+        params.protocol_version = previous.map_or(1, |summary| summary.next_protocol_version);
+        params.watermark_level = previous.and_then(|summary| summary.watermark_level);
+        Exchange::initiate(params, store, now.wall, ExchangeKind::AntiEntropy, known_to_peer)
+    }
+
+    fn end_call(&mut self, peer: SocketAddr, exchange: &Exchange) {
+        let effects = self.group.record_call(&mut self.store, peer, exchange, self.now.uptime_ms);
+        if let Some(reason) = effects.ready {
+            log::info!("ready: {reason:?}");
+        }
+    }
+
+    fn fail_call(&mut self, peer: SocketAddr, error: Box<dyn Error>) {
+        let members = &mut self.group.members;
+        if members.get(peer).is_some_and(|member| member.health.failures() == 0) {
+            log::info!("call to {peer}: {error}");
+        }
+
+        // Peers that encrypt refuse this node. If it became ready, a rollout would stop them.
+        let refusal = error.downcast_ref::<Refusal>();
+        if refusal.is_some_and(|refusal| refusal.is_incompatible()) {
+            members.record_mutual_refusal(|member| *member == peer, self.now.uptime_ms);
+        }
+
+        let failure = Failure { reason: error.to_string(), is_refusal: refusal.is_some() };
+        members.record_failed_exchange(peer, failure, self.now.uptime_ms);
+    }
+
+    fn begin_answer(&mut self) -> Exchange {
+        Exchange::respond(self.group.params(self.now))
+    }
+
+    /// Returns the epoch of an incoming call, unless the call may have waited through a freeze.
+    fn accept(&mut self, epoch_of_last_call: &mut Epoch) -> Option<Epoch> {
+        self.freeze_detector.accept(epoch_of_last_call, self.now.uptime_ms).ok()
+    }
+
+    /// Shows that the process is running, and returns the present epoch.
+    fn heartbeat(&mut self) -> Epoch {
+        self.freeze_detector.heartbeat(self.now.uptime_ms)
+    }
+}
