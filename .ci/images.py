@@ -1,14 +1,16 @@
 """Packs static binaries into images without a container engine: one tar file an architecture that `docker load` takes, and an OCI
 layout with an index over all. The same input makes the same bytes: no clock, no user, no order of a file system gets in.
 
-Usage: images.py FOLDER VERSION COMMIT SECONDS SOURCE ARCHITECTURE...    FOLDER has gossip-sidecar-VERSION-ARCHITECTURE for each, and
+Usage: images.py FOLDER VERSION COMMIT SECONDS SOURCE ARCHITECTURE...    FOLDER has PROGRAM-VERSION-ARCHITECTURE for each, and
 "dependencies", one package URL a line; SECONDS is the time of the commit; SOURCE is the address of the source, or empty.
+PROGRAM [gossip-sidecar] is a variable of the environment. It names the image; the path in the image is the same for both programs.
 """
 
 import datetime
 import hashlib
 import io
 import json
+import os
 import re
 import sys
 import tarfile
@@ -18,14 +20,15 @@ from urllib.parse import quote
 folder, version, commit, seconds, source, *architectures = sys.argv[1:]
 folder, seconds = Path(folder), int(seconds)
 created = datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
-name = f"gossip-sidecar-{version}"
+program = os.environ.get("PROGRAM", "gossip-sidecar")
+name = f"{program}-{version}"
 PLATFORMS = {
     "amd64": {"architecture": "amd64", "os": "linux"},
     "arm64": {"architecture": "arm64", "os": "linux", "variant": "v8"},
     "armv7": {"architecture": "arm", "os": "linux", "variant": "v7"},
 }
 LABELS = {
-    "org.opencontainers.image.title": "gossip-sidecar",
+    "org.opencontainers.image.title": program,
     "org.opencontainers.image.description": "A tiny key-value map, replicated to every pod by gossip",
     "org.opencontainers.image.licenses": "MIT",
     "org.opencontainers.image.version": version,
@@ -93,7 +96,7 @@ for architecture in architectures:
         ("manifest.json", to_json([{
             "Config": f"{sha256(description)}.json",
             # Without the architecture: the machine that loads it has one, and the manifests name this tag.
-            "RepoTags": [f"gossip-sidecar:{version}"],
+            "RepoTags": [f"{program}:{version}"],
             "Layers": ["layer.tar"],
         }]), 0o644),
     ]))
@@ -115,7 +118,7 @@ images = blob(f"{OCI}.index.v1+json", to_json({
 names = {
     "org.opencontainers.image.ref.name": version,
     # containerd takes the annotation above for a tag alone. This one is the name that the kubelet looks for.
-    "io.containerd.image.name": f"docker.io/library/gossip-sidecar:{version}",
+    "io.containerd.image.name": f"docker.io/library/{program}:{version}",
 }
 index = {"schemaVersion": 2, "mediaType": f"{OCI}.index.v1+json", "manifests": [{**images, "annotations": names}]}
 (folder / f"{name}-oci.tar").write_bytes(tar(
@@ -148,7 +151,7 @@ for url in (folder / "dependencies").read_text().split():
                       "relatedSpdxElement": identifier})
 (folder / f"{name}.spdx.json").write_text(json.dumps({
     "spdxVersion": "SPDX-2.3", "dataLicense": "CC0-1.0", "SPDXID": "SPDXRef-DOCUMENT", "name": name,
-    "documentNamespace": f"urn:gossip-sidecar:{version}:{commit}",
+    "documentNamespace": f"urn:{program}:{version}:{commit}",
     "creationInfo": {"created": created, "creators": ["Tool: .ci/images.py"]},
     "packages": packages, "relationships": relations,
 }, indent=1) + "\n")

@@ -35,16 +35,18 @@ CARGO = """#!/bin/sh
 echo "# ${RUSTFLAGS:+RUSTFLAGS='$RUSTFLAGS' }GOSSIP_SIDECAR_COMMIT=$GOSSIP_SIDECAR_COMMIT cargo $*" >>/calls
 [ -z "$CARGO_FAILS" ] || { echo "error: could not compile" && exit 101; }
 
+program=$(echo "$*" | sed -n 's/.*--bin \\([^ ]*\\).*/\\1/p')
 target=$(echo "$*" | sed -n 's/.*--target //p')
 [ "${target:-$HOST}" = "$HOST" ] && status=${BINARY_EXITS_WITH:-0} || status=126
 
 rm -rf target/*
 mkdir -p "target/$target/release"
-printf '#!/bin/sh\\n%s\\nexit %s\\n' "$(cat /calls)" "$status" >"target/$target/release/gossip-sidecar"
-chmod +x "target/$target/release/gossip-sidecar"
+printf '#!/bin/sh\\n%s\\nexit %s\\n' "$(cat /calls)" "$status" >"target/$target/release/$program"
+chmod +x "target/$target/release/$program"
 """
 
-NATIVE_CALLS = ["GOSSIP_SIDECAR_COMMIT=1234567 cargo build --release --locked"]
+BUILD = "GOSSIP_SIDECAR_COMMIT=1234567 cargo build --release --locked"
+NATIVE_CALLS = [f"{BUILD} --bin gossip-sidecar --no-default-features --features processes"]
 
 
 def cross_calls(target, flags):
@@ -148,6 +150,18 @@ def test_dockerfile_without_a_platform():
     with builder(host) as build:
         output_of(build())
         same("Dockerfile: without --platform it builds natively", calls_in_built_image(), NATIVE_CALLS)
+
+
+def test_dockerfile_builds_the_minimal_program():
+    cargo = f"{BUILD} --bin gossip-sidecar-minimal --no-default-features --features minimal"
+
+    with builder(AMD64) as build:
+        for platform, ending in {"linux/amd64": cargo, "linux/arm64": f"{cargo} --target {ARM64}"}.items():
+            output_of(build(f"--platform={platform}", "--build-arg=PROGRAM=gossip-sidecar-minimal"))
+            calls = calls_in_built_image()
+            check(calls[-1].endswith(ending), f"Dockerfile: for {platform}, one argument gives the minimal program", calls)
+
+        check_fails(build("--build-arg=PROGRAM=minimal"), "it names the programs", "PROGRAM is minimal; use gossip-sidecar or")
 
 
 def test_dockerfile_refuses_glibc():

@@ -74,7 +74,7 @@ refuses "username/password" "v$version" wrong
 # A binary for the right architecture that cannot start, with the right checksum.
 built=$project/target/release-$version
 truncate --size 4096 "$built/$name-${*: -1}"
-(cd "$built" && sha256sum -- "$name"* >SHA256SUMS)
+(cd "$built" && sha256sum -- gossip-sidecar* >SHA256SUMS)
 refuses "$name-${*: -1} does not work" "v$version" secret
 cp "target/release-$version"/* "$built/"
 
@@ -83,12 +83,13 @@ for attempt in first second; do
     check $? "the $attempt attempt succeeds"
     [ $failed -eq 0 ] || { cat "$scratch/output" && verdict publish; }
 done
-same "$(sed -n 's/^publish: pulled .* for //p' "$scratch/output" | xargs)" "$*" "it has pulled each architecture"
-same "$(grep -c '^smoke: .* 0 failed$' "$scratch/output")" $# "it has run each binary"
+same "$(sed -n 's/^publish: pulled .* for //p' "$scratch/output" | xargs)" "$* $*" "it has pulled each architecture of both programs"
+same "$(grep -c '^smoke: .* 0 failed$' "$scratch/output")" $((2 * $#)) "it has run each binary"
 same "$(xargs <"$scratch/calls")" "view create upload edit view upload edit" "one release was made"
 
-(cd "$scratch/github" && sha256sum --check --quiet SHA256SUMS && ls "$name"{-amd64,-amd64.tar,.spdx.json,.tgz} >/dev/null)
-check $? "it has binary, image, bill of materials and chart, with their checksums"
+(cd "$scratch/github" && sha256sum --check --quiet SHA256SUMS &&
+    ls gossip-sidecar{,-minimal}-"$version"{-amd64,-amd64.tar,.spdx.json,.licences.txt} "$name.tgz" >/dev/null)
+check $? "it has binaries, images, bills of materials, licences and chart, with their checksums"
 grep -q "$host/owner/gossip-sidecar:$version" "$scratch/notes.md" && grep -qF "]($SOURCE_URL/blob/v$version/docs/" "$scratch/notes.md"
 check $? "its notes name the image, and link to the documents"
 same "$(grep -c '^## ' "$scratch/notes.md")" 0 "they are about this version alone"

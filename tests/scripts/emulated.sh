@@ -18,7 +18,8 @@ printf '#!/bin/sh\nexec %s %s "$@"\n' "$qemu" "$binary" >"$folder/gossip-sidecar
 chmod +x "$folder/gossip-sidecar"
 "$folder/gossip-sidecar" --version
 "$folder/gossip-sidecar" --version | grep -q ", $rust)\$" || { echo "emulated: --version does not name $rust" >&2 && exit 1; }
-"$(dirname "${BASH_SOURCE[0]}")/smoke.sh" "$folder/gossip-sidecar"
+kind=$("$folder/gossip-sidecar" --version | sed -n 's/^gossip-sidecar-minimal .*/--minimal/p')
+"$(dirname "${BASH_SOURCE[0]}")/smoke.sh" "$folder/gossip-sidecar" $kind
 [ "${3:-}" != --smoke ] || exit 0
 # What it encrypts, the tests decrypt, which run on this machine's processor: the two agree byte for byte.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

@@ -6,18 +6,19 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 # shellcheck source=tests/scripts/lib/checks.sh
 source tests/scripts/lib/checks.sh
 clean_up() {
-    [ -z "${version:-}" ] || docker image rm "gossip-sidecar:$version" >/dev/null 2>&1
+    [ -z "${version:-}" ] || docker image rm gossip-sidecar{,-minimal}:"$version" >/dev/null 2>&1
     rm -rf "$scratch"
 }
 trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 # The budget binds the images of .ci/release alone. Dockerfile.scratch compiles with rustup's standard library, which is larger.
-limit_binary_bytes=2200000
+limit_sidecar_bytes=2200000
+limit_minimal_bytes=1100000
 
-# check_static_binary FILE NAME
+# check_static_binary FILE NAME LIMIT
 check_static_binary() {
-    local size
+    local size limit_binary_bytes=$3
     size=$(stat -c %s "$1")
     [ "$size" -le $limit_binary_bytes ]
     check $? "$2 has $size bytes, at most $limit_binary_bytes"
@@ -44,7 +45,13 @@ folder=target/release-$version
 name=gossip-sidecar-$version
 (cd "$folder" && sha256sum --check --quiet SHA256SUMS)
 check $? "its checksums are right"
-for arch in amd64 arm64 armv7; do check_static_binary "$folder/$name-$arch" "the binary for $arch"; done
+minimal=gossip-sidecar-minimal-$version
+for arch in amd64 arm64 armv7; do
+    check_static_binary "$folder/$name-$arch" "the binary for $arch" $limit_sidecar_bytes
+    check_static_binary "$folder/$minimal-$arch" "the minimal program for $arch" $limit_minimal_bytes
+done
+same "$(grep -l 'tiny_http' "$folder"/*.{spdx.json,licences.txt} "$folder"/*-amd64 | xargs -n 1 basename | xargs)" \
+    "$minimal.spdx.json $minimal.licences.txt $minimal-amd64" "only the minimal program has tiny_http"
 
 mkdir "$scratch/elsewhere"
 git ls-files -z | tar --create --null --files-from - | tar --extract --directory "$scratch/elsewhere"
@@ -88,6 +95,9 @@ same "$(docker image inspect --format '{{index .Config.Labels "org.opencontainer
     "$(git rev-parse HEAD)" "its label says which commit it is"
 docker run --rm --read-only --cap-drop ALL "gossip-sidecar:$version" --version | grep -q ', x86_64)$'
 check $? "and it runs"
+docker load --quiet --input "$folder/$minimal-amd64.tar" >/dev/null &&
+    docker run --rm --pull never "gossip-sidecar-minimal:$version" --version | grep -q '^gossip-sidecar-minimal '
+check $? "so does the minimal program's image"
 same "$(tar -xOf "$folder/$name-oci.tar" index.json | python3 -c '
 import json, sys, tarfile
 layout = tarfile.open(sys.argv[1])

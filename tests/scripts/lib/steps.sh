@@ -19,7 +19,7 @@ alive_every_secs=60
 
 clean_up() {
     [ ${#background[@]} -eq 0 ] || { kill -- "${background[@]/#/-}"; wait; } 2>/dev/null
-    [ ! -e "$results/image.ok" ] || docker image rm "$image" >/dev/null 2>&1
+    [ ! -e "$results/image.ok" ] || docker image rm "$image"{,-minimal} >/dev/null 2>&1
     rm -rf "$results"
 }
 trap clean_up EXIT
