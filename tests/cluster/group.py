@@ -65,6 +65,9 @@ class Group:
         self.service = "my-shop-gossip"
         self.ready_service = "my-shop-ready"
 
+        # The container and the command with which a user reaches the map.
+        self.client = ["--container=gossip-sidecar", "--", "/gossip-sidecar"]
+
         # Those who started before the landmark was written need not have found it.
         self.founders = None
 
@@ -165,7 +168,7 @@ class Group:
     def try_sidecar(self, *arguments, pod=None):
         """Like `kubectl exec deployment/NAME`, this prefers a pod that stays."""
         target = pod or min(self.pods(), key=is_terminating)
-        return self.try_kubectl("exec", target["metadata"]["name"], "-c", "gossip-sidecar", "--", "/gossip-sidecar", *arguments)
+        return self.try_kubectl("exec", target["metadata"]["name"], *self.client, *arguments)
 
     def sidecar(self, *arguments, pod=None):
         return output_of(self.try_sidecar(*arguments, pod=pod))
@@ -314,7 +317,9 @@ class Group:
 
         problems = self.failures_of("check")
         self.check(not problems, f"{when}: `check` finds no problem", problems)
+        self.check_no_restart(when)
 
+    def check_no_restart(self, when):
         statuses = [it for pod in self.pods() for it in pod["status"]["initContainerStatuses"] + pod["status"]["containerStatuses"]]
         restarted = [it["name"] for it in statuses if it["restartCount"] > 0]
         self.check(not restarted, f"{when}: no container was restarted", restarted)

@@ -44,8 +44,8 @@ def with_libraries(path, program):
     return {path: program} | {library: library for library in libraries}
 
 
-def make_sidecar(version, binary):
-    names = [f"gossip-sidecar:{version}", f"{REGISTRY}/gossip-sidecar:{version}"]
+def make_sidecar(version, binary, program="gossip-sidecar"):
+    names = [f"{program}:{version}", f"{REGISTRY}/{program}:{version}"]
     make(names, with_libraries("/gossip-sidecar", binary), ["/gossip-sidecar"], user="65532:65532")
 
 
@@ -53,6 +53,8 @@ def make_all(binary, releases):
     ARCHIVES.mkdir()
 
     make_sidecar(VERSION, binary)
+    if Path(f"{binary}-minimal").exists():
+        make_sidecar(VERSION, f"{binary}-minimal", "gossip-sidecar-minimal")
     for release in releases:
         make_sidecar(release.version, release.binary)
 

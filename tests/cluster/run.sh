@@ -4,6 +4,8 @@
 #   tests/cluster/run.sh STATIC-BINARY [PATTERN]    all cases, those whose name matches, or with "ci" the selection for CI
 #   tests/cluster/run.sh --check                    nothing, but fails with the reason if this machine cannot run the cluster
 #
+# The case "minimal" also needs the minimal program, as STATIC-BINARY-minimal.
+#
 # The cluster and the cases live in network, mount and process namespaces of their own, without a route out and without the caller's
 # environment. So they can reach no other cluster, and all processes, mounts and files end with this script.
 #

@@ -24,8 +24,12 @@ MAX_MIB_WITH_A_MEGABYTE = 4
 
 
 def test_the_size():
+    check_size(IMAGE, MAX_RELEASED_IMAGE_BYTES)
+
+
+def check_size(name, max_bytes):
     """The budget binds what .ci/release builds, with Debian's compiler. The Dockerfile's own build has rustup's larger standard library."""
-    [image] = json.loads(docker("image", "inspect", IMAGE))
+    [image] = json.loads(docker("image", "inspect", name))
     size = image["Size"]
 
     libraries = image["Config"]["Labels"].get("gossip-sidecar.libraries", "")
@@ -34,7 +38,7 @@ def test_the_size():
         print("size: 0 passed, 0 failed, 1 skipped")
         return
 
-    check(size <= MAX_RELEASED_IMAGE_BYTES, f"built as in a release, the image has {size} bytes", f"at most {MAX_RELEASED_IMAGE_BYTES}")
+    check(size <= max_bytes, f"built as in a release, the image has {size} bytes", f"at most {max_bytes}")
 
 
 def test_the_image():

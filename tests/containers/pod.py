@@ -45,7 +45,7 @@ def network_of(pid):
 
 
 @contextlib.contextmanager
-def group(size, *flags):
+def group(size, *flags, image=IMAGE):
     """Pods that are one another's peers. Each has an address of its own in the network of the first."""
     ips = [f"127.0.0.{number + 1}" for number in range(size)]
     with contextlib.ExitStack() as running:
@@ -55,7 +55,7 @@ def group(size, *flags):
             environment = [f"--env={name}={value}" for name, value in settings.items()]
             network = f"container:{pods[0].name}" if pods else "none"
 
-            pod = Pod(*environment, *flags, ip=ip, network=network)
+            pod = Pod(*environment, *flags, ip=ip, network=network, image=image)
             running.enter_context(pod.started())
             pods.append(pod)
 
@@ -75,8 +75,9 @@ def lone_pod(*flags):
 class Pod(Endpoint):
     """While a pod is started, this thread is in the pod's network, which has only loopback."""
 
-    def __init__(self, *flags, ip="127.0.0.1", network="none"):
+    def __init__(self, *flags, ip="127.0.0.1", network="none", image=IMAGE):
         super().__init__(ip, 80)
+        self.image = image
         self.name = f"gossip-containers-{os.getpid()}-{ip}"
 
         self.flags = run(sys.executable, ROOT / "tests/scripts/lib/pod.py", self.name, "default", ip).splitlines()
@@ -91,7 +92,7 @@ class Pod(Endpoint):
         with tempfile.TemporaryDirectory() as folder:
             os.chmod(folder, 0o777)
             self.unix_socket = f"{folder}/http.sock"
-            docker("create", f"--volume={folder}:/run/map", "--env=CLIENT_SOCKET=/run/map/http.sock", *self.flags, IMAGE)
+            docker("create", f"--volume={folder}:/run/map", "--env=CLIENT_SOCKET=/run/map/http.sock", *self.flags, self.image)
             try:
                 docker("start", self.name)
                 self.pid = self.fact(".State.Pid")

@@ -1,0 +1,86 @@
+"""k8s-deploy.yaml with the image of the minimal program."""
+
+import writes
+import yaml
+from case import case
+from harness.pages import block
+from project import VERSION
+from waits import until
+
+KEYS_AT_A_TIME = 500
+DELETED = ["deleted/a", "deleted/b"]
+
+
+def read(group, pod, keys):
+    """The minimal program cannot list its keys, so the application asks for them by name."""
+    found = {}
+    for first in range(0, len(keys), KEYS_AT_A_TIME):
+        url = "http://127.0.0.1/map?k=landmark&k=" + "&k=".join(keys[first : first + KEYS_AT_A_TIME])
+        lines = group.kubectl("exec", pod["metadata"]["name"], "--container=application", "--", "wget", "-qO-", url)
+        found |= dict(line.split("=", 1) for line in lines.splitlines())
+    return found
+
+
+def install(group):
+    """Besides the image, the manifest only learns which nodes are this case's."""
+    group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=restricted")
+    group.workload = "deployment/your-app"
+    group.client = ["--container=application", "--", "/client", "--server=127.0.0.1:80"]
+    group.map_of = lambda pod: read(group, pod, list(writes.acknowledged(group.namespace)))
+
+    manifest = group.repository / "k8s-deploy.yaml"
+    objects = [it for it in yaml.safe_load_all(manifest.read_text()) if it]
+    [deployment] = [it for it in objects if it["kind"] == "Deployment"]
+    deployment["spec"]["template"]["spec"] |= group.rack.placement
+    manifest.write_text(yaml.safe_dump_all(objects))
+
+    group.shell(f"cd {group.repository}\n" + block("docs/MINIMAL.md", "kubectl apply"))
+    group.await_roll_out()
+    group.set_landmark()
+
+
+def swap(group, program):
+    group.shell(block("docs/MINIMAL.md", "kubectl set image").replace("gossip-sidecar-minimal:", f"{program}:"))
+    group.await_roll_out()
+
+
+def check_group(group, program, when):
+    version = ["--container=gossip-sidecar", "--", "/gossip-sidecar", "--version"]
+    found = {tuple(group.kubectl("exec", pod["metadata"]["name"], *version).split()[:2]) for pod in group.pods()}
+    group.check(found == {(program, VERSION)}, f"{when}: all pods run {program}", found)
+
+    group.check_writes(when)
+    group.check_no_restart(when)
+
+
+def count_copies(group):
+    return sum(key in read(group, pod, DELETED) for pod in group.pods() for key in DELETED)
+
+
+@case("minimal", ci=True, dns_cache=True, nodes=2)
+def the_minimal_program_comes_and_goes(group):
+    install(group)
+    check_group(group, "gossip-sidecar-minimal", "installed")
+
+    for key in DELETED:
+        group.sidecar("put", key, "here")
+    until("the keys to spread", lambda: count_copies(group) == 3 * len(DELETED))
+
+    for _ in range(3):
+        group.roll_out()
+    check_group(group, "gossip-sidecar-minimal", "three rollouts")
+
+    node = max(group.rack.nodes, key=lambda it: len(group.pods_on(it)))
+    group.kubectl("drain", node.name, "--timeout=3m")
+    group.await_roll_out()
+    group.check(not group.pods_on(node), "the drained node has no pod", group.pods_on(node))
+    check_group(group, "gossip-sidecar-minimal", "a drain")
+    group.kubectl("uncordon", node.name)
+
+    swap(group, "gossip-sidecar")
+    check_group(group, "gossip-sidecar", "swapped to the sidecar")
+    group.sidecar("del", *DELETED)
+
+    swap(group, "gossip-sidecar-minimal")
+    check_group(group, "gossip-sidecar-minimal", "swapped back")
+    group.check(count_copies(group) == 0, "the keys that a sidecar has deleted stay deleted")

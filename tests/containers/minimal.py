@@ -1,0 +1,69 @@
+"""The image of gossip-sidecar-minimal, in the place of the sidecar's."""
+
+import concurrent.futures
+import contextlib
+import http.client
+import itertools
+import threading
+
+from harness import HANG_LIMIT_SECS
+from harness.report import check, eventually, same
+from image import check_size
+from pod import IMAGE, docker, group
+
+MINIMAL_IMAGE = f"{IMAGE}-minimal"
+
+# The program has no Unix socket, and an empty setting is unset.
+NO_SOCKET = "--env=CLIENT_SOCKET="
+
+MAX_RELEASED_IMAGE_BYTES = 1_100_000
+MAX_IDLE_KIB = 1.3 * 1024
+CONNECTIONS = 200
+LARGE = b"x" * 2**20
+
+
+def test_the_minimal_size():
+    check_size(MINIMAL_IMAGE, MAX_RELEASED_IMAGE_BYTES)
+
+
+def test_three_minimal_pods():
+    with group(3, NO_SOCKET, "--health-interval=1s", image=MINIMAL_IMAGE) as pods:
+        first, _, last = pods
+        eventually("minimal: its own health check passes", lambda: first.fact(".State.Health.Status") == "healthy", first.log)
+
+        most_kib = max(pod.process_status("VmRSS") for pod in pods)
+        check(most_kib <= MAX_IDLE_KIB, f"minimal: when idle, each of three pods holds up to {most_kib} KiB", f"at most {MAX_IDLE_KIB}")
+
+        last.put("last", "words")
+        docker("stop", "--time", str(HANG_LIMIT_SECS), last.name)
+        check(last.fact(".State.ExitCode") == "0", "minimal: a pod exits with 0 on SIGTERM", last.log())
+        same("minimal: it has handed its write over", first.get("/map/last"), b"words")
+
+
+def test_minimal_pods_hold_a_crowd():
+    with group(2, NO_SOCKET, image=MINIMAL_IMAGE) as pods:
+        pod, peer = pods
+        for key in "abc":
+            pod.put(key, LARGE)
+        filled = next(n for n in itertools.count() if pod.status("PUT", f"/map/filler-{n}", LARGE[:20_000]) != 201)
+        same("minimal: the map is full", pod.status("PUT", f"/map/filler-{filled}", LARGE[:20_000]), 507)
+
+        all_connected = threading.Barrier(CONNECTIONS)
+
+        def move_large_values(number):
+            with contextlib.closing(http.client.HTTPConnection(pod.ip, pod.port, HANG_LIMIT_SECS)) as connection:
+                statuses = []
+                for method, body in [("GET", None), ("PUT", LARGE), ("PUT", iter([LARGE])), ("GET", None)]:
+                    connection.request(method, "/map/" + "abc"[number % 3], body)
+                    response = connection.getresponse()
+                    statuses.append((response.status, len(response.read())))
+                    all_connected.wait(HANG_LIMIT_SECS)
+                return statuses
+
+        with concurrent.futures.ThreadPoolExecutor(CONNECTIONS) as threads:
+            results = list(threads.map(move_large_values, range(CONNECTIONS)))
+
+        expected = [(200, len(LARGE)), (204, 0), (204, 0), (200, len(LARGE))]
+        check(results == [expected] * CONNECTIONS, f"minimal: {CONNECTIONS} connections read and write 1 MiB at once", results[:3])
+        eventually("minimal: the peer has the map", lambda: peer.request("GET", "/map/a") == (200, LARGE))
+        check(all(it.has_survived() for it in pods), "minimal: within the manifest's memory", pod.log())

@@ -1,0 +1,263 @@
+"""Requests: the odd ones, the slow ones, and those that only the sidecar serves."""
+
+import contextlib
+import ctypes
+import fcntl
+import http.client
+import os
+import re
+import resource
+import socket
+import struct
+import termios
+
+from harness import HANG_LIMIT_SECS, ROOT
+from harness.commands import attempt, run
+from harness.report import check, eventually, same
+from harness.sidecar import Sidecar, new_ip, request
+from harness.stage import Stage
+from harness.wait import until
+from programs import (
+    LARGE,
+    MINIMAL,
+    SIDECAR,
+    connect,
+    lone_node,
+    read_to_end,
+    status_figure,
+)
+
+UPGRADE = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAEAAEAA"}
+
+# More than any pool has threads.
+CROWD = 40
+
+
+def keep_alive(stage, node):
+    """Returns a function that sends requests over one connection, for as long as the node keeps that open."""
+    connection = http.client.HTTPConnection(node.ip, node.port, HANG_LIMIT_SECS)
+    stage.callback(connection.close)
+
+    def ask(method, target, body=None, headers=None):
+        connection.request(method, target, body, headers or {})
+        response = connection.getresponse()
+        return response.status, response.read()
+
+    return ask
+
+
+def put_head(key, *lines):
+    return "\r\n".join([f"PUT /map?k={key} HTTP/1.1", "Host: localhost", *lines, "", ""]).encode()
+
+
+def test_chunked_bodies():
+    with lone_node() as (stage, node):
+        ask = keep_alive(stage, node)
+        writes = [("/map?k=a", [b"who", b"le"]), ("/map?k=a", [LARGE, b"x"]), ("/map", [b"x"]), ("/map/b", [LARGE])]
+        statuses = [ask("PUT", target, iter(chunks))[0] for target, chunks in writes]
+
+        same("chunks are stored, and a refusal does not spoil the connection", statuses, [201, 413, 422, 201])
+        same("the values are whole", [node.get("/map/a"), node.get("/map/b") == LARGE], [b"whole", True])
+
+
+def test_bodies_that_break_off():
+    chunks = b"5\r\nabcde\r\n0\r\n\r\n"
+    bodies = [("Transfer-Encoding: chunked", chunks[:length]) for length in range(len(chunks))]
+    bodies += [("Content-Length: 5000", b"the beginning"), ("Transfer-Encoding: gzip, chunked", chunks)]
+
+    with lone_node() as (stage, node):
+        node.put("a", "earlier")
+        statuses = set()
+        for connection_header in ["Connection: keep-alive", "Connection: Upgrade"]:
+            for framing, body in bodies:
+                connection = connect(stage, node, put_head("a", connection_header, framing) + body)
+                connection.shutdown(socket.SHUT_WR)
+                statuses.add(read_to_end(connection)[9:12])
+
+        same("a body that breaks off, or is compressed, is refused", statuses, {b"400", b"501"})
+        same("and leaves the value as it was", node.get("/map/a"), b"earlier")
+
+
+def test_a_client_that_asks_for_an_upgrade():
+    """Like Java's, this client reuses a connection unless it is told not to, and repeats no PUT."""
+    with lone_node() as (stage, node):
+        ask = keep_alive(stage, node)
+        statuses = [ask("PUT", "/map?k=a", body, UPGRADE)[0] for body in [b"one", LARGE, LARGE + b"x", iter([b"th", b"ree"])]]
+
+        same("each write of such a client is answered", statuses, [201, 204, 413, 204])
+        same("its chunks are decoded", ask("GET", "/map?k=a", None, UPGRADE), (200, b"a=three\n"))
+        same("the end of the connection is announced", node.request("GET", "/map/a", None, UPGRADE).headers["Connection"], "close")
+
+
+def test_reads_have_a_length():
+    with lone_node() as (_, node):
+        for length in [0, 2000, 40_000, len(LARGE)]:
+            node.put("a", LARGE[:length])
+            found = [node.request(method, "/map/a") for method in ["GET", "HEAD"]]
+            same(f"a read of {length} bytes has a Content-Length", [it.headers["Content-Length"] for it in found], [str(length)] * 2)
+            check([it.body for it in found] == [LARGE[:length], b""], "and a body unless it is a HEAD")
+
+        same("several values are limited as in the sidecar", node.status("GET", "/map?k=a&k=a&k=a"), 413)
+
+
+def test_a_body_waits_for_no_acknowledgement():
+    """With Nagle's algorithm, a body would stay in the kernel until the client has acknowledged the head, which takes 40 ms."""
+    with lone_node() as (stage, node):
+        node.put("a", LARGE[:2000])
+        ask = keep_alive(stage, node)
+        ask("GET", "/map/a")
+
+        sockets = run("ss", "--tcp", "--numeric", "--processes", "--no-header", "state", "established", "src", node.ip)
+        descriptor = int(re.search(r"fd=(\d+)", sockets)[1])
+        with borrowed_socket(node.process.pid, descriptor) as connection:
+            check(connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY), "a client's connection has TCP_NODELAY")
+
+
+def borrowed_socket(pid, descriptor):
+    pidfd_getfd = 438
+    with open(os.pidfd_open(pid)) as process:
+        return socket.socket(fileno=ctypes.CDLL(None).syscall(pidfd_getfd, process.fileno(), descriptor, 0))
+
+
+def test_pipelined_requests_take_effect_in_order():
+    pairs = [put_head("a", "Content-Length: 4") + b"%04d" % n + b"GET /map?k=a HTTP/1.1\r\n\r\n" for n in range(200)]
+    with lone_node() as (stage, node):
+        connection = connect(stage, node, b"".join(pairs) + b"GET /healthz HTTP/1.0\r\n\r\n")
+        values = re.findall(rb"a=(\d+)", read_to_end(connection))
+        same("each pipelined read sees the write before it", list(map(int, values)), list(range(200)))
+
+
+def unread_bytes(connection):
+    return struct.unpack("i", fcntl.ioctl(connection, termios.FIONREAD, bytes(4)))[0]
+
+
+def test_unfinished_uploads():
+    beginnings = [
+        put_head("b", "Content-Length: 5000") + b"the beginning",
+        put_head("b", "Content-Length: 99999999999999"),
+        put_head("b", "Transfer-Encoding: chunked") + b"5\r\nab",
+        put_head("b", "Connection: Upgrade", "Content-Length: 5") + b"ab",
+        b"GET /map?k=a HTTP/1.1\r\nContent-Length: 5000\r\n\r\n",
+    ]
+
+    with lone_node() as (stage, node):
+        node.put("large", LARGE)
+
+        # The node says "100 Continue" when a thread begins to wait for the body.
+        uploads = [connect(stage, node, put_head("b", "Expect: 100-continue", "Content-Length: 5")) for _ in range(4)]
+        eventually("four uploads hold a thread each", lambda: all(map(unread_bytes, uploads)))
+        same("another upload is answered meanwhile", node.status("PUT", "/map/another", LARGE), 201)
+
+        uploads += [connect(stage, node, beginning) for beginning in beginnings for _ in range(CROWD // 4)]
+        until("tiny_http has the connections", lambda: status_figure(node, "Threads") > len(uploads))
+        found = [node.status("PUT", "/map/a", b"1"), node.get("/map/a"), node.get("/map/large") == LARGE, node.is_ready()]
+        same(f"beside {len(uploads)} unfinished uploads, reads and small writes are answered", found, [201, b"1", True, True])
+
+        for upload in uploads:
+            upload.close()
+        same("once their clients have left, uploads go on", node.status("PUT", "/map/b", LARGE), 201)
+
+
+def test_unread_responses():
+    with lone_node() as (stage, node):
+        node.put("large", LARGE)
+        downloads = [connect(stage, node, b"GET /map/large HTTP/1.1\r\n\r\n") for _ in range(CROWD)]
+        until("the responses begin", lambda: sum(unread_bytes(it) > 0 for it in downloads) >= 2)
+
+        same("beside clients that do not read, small requests are answered", [node.status("PUT", "/map/a"), node.is_ready()], [201, True])
+        check(not all(map(unread_bytes, downloads)), "without waiting for those clients' turns")
+
+        for download in downloads[2:]:
+            download.close()
+        check(node.get("/map/large") == LARGE, "the kernel drops the remaining ones, and large reads go on")
+
+
+def test_running_out_of_descriptors():
+    with Stage(MINIMAL) as stage:
+        node, peer = stage.sidecars(2)
+        node.put("a", "kept")
+        until("the peer has the key", lambda: peer.status("GET", "/map/a") == 200)
+
+        resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (64, 64))
+        with Stage() as pool, contextlib.suppress(ConnectionError):
+            for _ in range(64):
+                connect(pool, node)
+            until("the descriptors run out", lambda: "os error 24" in node.log() or "code: 24" in node.log(), node.log)
+
+        same("a node that cannot accept clients any more exits with an error", node.process.wait(HANG_LIMIT_SECS), 1)
+        node.start_again()
+        same("restarted, it has the map", node.get("/map/a"), b"kept")
+
+
+def test_the_soft_limit_on_descriptors_is_raised():
+    with Stage() as stage:
+        node = Sidecar("/bin/sh", new_ip(), {"CLIENT_PORT": "4747"}, ["-c", f"ulimit -S -n 64 && exec '{MINIMAL}'"])
+        stage.enter_context(node)
+
+        clients = [keep_alive(stage, node) for _ in range(100)]
+        same("100 connections fit a soft limit of 64", {ask("GET", "/healthz")[0] for ask in clients}, {200})
+
+
+def test_what_only_the_sidecar_has():
+    json, feed = {"Accept": "application/json"}, {"Accept": "text/event-stream"}
+    requests = [
+        *[("PUT", f"{target}{query}", {}) for target in ["/map?k=a&", "/map/a?"] for query in ["ttl=1h", "replicas=all"]],
+        *[(method, target, {}) for method in ["DELETE", "POST"] for target in ["/map?k=a", "/map/a", "/map/absent", "/map?prefix=a"]],
+        *[("GET", f"/map?k={key}{query}", {}) for key in ["a", "absent"] for query in ["&wait=1s", "&meta=true"]],
+        *[("GET", path, {}) for path in ["/", "/keys", "/stats", "/metrics", "/peers", "/problems", "/map?prefix=", "/map/b?wait=1s"]],
+        ("POST", "/map", {"Content-Type": "application/x-www-form-urlencoded"}),
+        ("POST", "/ofrep/v1/evaluate/flags/a", {}),
+        ("POST", "/ofrep/v1/evaluate/flags", {}),
+        ("GET", "/map?k=a", json),
+        ("GET", "/map?prefix=", feed),
+        ("GET", "/map/absent", {"If-None-Match": "*"}),
+        ("PUT", "/map/a", {"If-None-Match": "*"}),
+        ("PUT", "/map/a", {"Content-Encoding": "gzip"}),
+    ]
+
+    with lone_node() as (_, node):
+        node.put("a", "earlier")
+        for method, target, headers in requests:
+            status = node.status(method, target, None if method == "GET" else b"a=later", headers)
+            check(status in [405, 406, 415, 422, 501], f"{method} {target} {headers or ''} is refused with {status}")
+
+        same("none has changed the value", node.get("/map/a"), b"earlier")
+        same("an unknown path is 404", node.status("GET", "/nothing"), 404)
+        same("the sidecar's get falls back to lines", run(SIDECAR, "get", "a", "a", "--server", node.url, env={}), "a=earlier\n" * 2)
+
+
+def test_ipv6_and_probes():
+    settings = {"CLIENT_BIND": "127.0.0.1,::1", "METRICS_BIND": "[::]:46748,0.0.0.0:46748", "PEER_BIND": "::1", "SERVICE_DNS_NAME": "::1"}
+    with Stage(MINIMAL) as stage:
+        node = stage.sidecar("127.0.0.1", **settings)
+        node.wait_until_ready()
+        node.put("a", "secret")
+        same("the map is served on ::1", request(("::1", 4747), "GET", "/map/a"), (200, b"secret"))
+
+        for ip in ["127.0.0.1", "::1"]:
+            statuses = [request((ip, 46748), "GET", path).status for path in ["/healthz", "/readyz", "/map/a", "/metrics"]]
+            same(f"on {ip}, the port for probes has nothing else", statuses, [200, 200, 501, 501])
+
+        threads = status_figure(node, "Threads")
+        silent = [connect(stage, node, b"GET /", 46748) for _ in range(2 * CROWD)]
+        check(read_to_end(silent[0]).startswith(b"HTTP/1.1 501"), "that port gives up on a silent client")
+        check(status_figure(node, "Threads") < threads + CROWD, "and has fewer threads than clients")
+
+        results = [attempt(MINIMAL, *command, env=node.settings).returncode for command in [["health"], ["health", "--ready"]]]
+        same("`health` finds the node", results, [0, 0])
+
+    same("`health` fails without a node", attempt(MINIMAL, "health", env=node.settings).returncode, 1)
+
+
+def test_settings():
+    """The names come from the manual, so that a new setting is tested too."""
+    names = set(re.findall(r"^\| `(\w+)` \|", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))
+    documented = set(re.findall(r"`([A-Z_]+)`", (ROOT / "docs/MINIMAL.md").read_text())) & names
+    in_manifest = set(re.findall(r"^ +- name: ([A-Z_]+)$", (ROOT / "k8s-deploy.yaml").read_text(), re.MULTILINE)) & names
+
+    def is_refused(name):
+        return f"{name} is set" in attempt(MINIMAL, "health", env={name: "1"}).stderr
+
+    honoured = {name for name in names if not is_refused(name)}
+    check(len(in_manifest) > 5 and in_manifest <= honoured, "the manifest's settings are honoured", in_manifest - honoured)
+    same("all others are refused by name, unless the page lists them", honoured - in_manifest, documented - in_manifest)

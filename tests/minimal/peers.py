@@ -1,0 +1,80 @@
+"""Large maps, and peers that hang or refuse."""
+
+import contextlib
+import time
+
+from harness.commands import run
+from harness.report import check, eventually, same
+from harness.sidecar import frozen, new_ip
+from harness.stage import Stage
+from harness.wait import until
+from programs import LARGE, MINIMAL, SIDECAR, connect, lone_node, status_figure
+
+KEYS = "abc"
+PEERS = 16
+
+# The program, the map, and three further copies of a value. One for each peer would be far more.
+MAX_PEAK_KIB = 10 * 1024
+
+
+def fill(node):
+    for key in KEYS:
+        node.put(key, LARGE)
+
+
+def has_map(node):
+    return all(node.status("HEAD", f"/map/{key}") == 200 for key in KEYS)
+
+
+def test_a_new_node_fetches_the_map_once():
+    with lone_node() as (stage, first):
+        fill(first)
+        peers = [stage.sidecar(new_ip(), SERVICE_DNS_NAME=first.ip, SYNC_INTERVAL="1h") for _ in range(PEERS)]
+        until("the peers have the map", lambda: all(map(has_map, peers)))
+
+        newcomer = stage.sidecar(new_ip(), SERVICE_DNS_NAME=",".join(peer.ip for peer in peers))
+        newcomer.wait_until_ready()
+        peak_kib = status_figure(newcomer, "VmHWM")
+        check(has_map(newcomer) and peak_kib <= MAX_PEAK_KIB, f"beside {PEERS} peers, a new node gets the map in {peak_kib} KiB")
+
+
+def test_many_new_nodes_ask_at_once():
+    """These callers ask for everything, and then read next to nothing. So each would keep a copy of a value waiting."""
+    with Stage(MINIMAL) as stage:
+        node, _ = stage.sidecars(2)
+        fill(node)
+
+        first_turn = b"hello 1 default a11ce001 %012x 0 0000000000000000\nlist -\n\n" % (time.time_ns() // 1_000_000)
+        callers = [connect(stage, node, first_turn, 46747) for _ in range(PEERS)]
+        for caller in callers:
+            with caller.makefile("rb") as lines:
+                assert any(line.startswith(b"put ") for line in lines), "a caller is sent no entry"
+
+        peak_kib = status_figure(node, "VmHWM")
+        check(peak_kib <= MAX_PEAK_KIB, f"sending the map to {PEERS} slow callers takes {peak_kib} KiB")
+
+
+def test_the_hand_over_does_not_wait_behind_hanging_peers():
+    with Stage(MINIMAL) as stage:
+        leaving, staying, *others = stage.sidecars(6, SYNC_INTERVAL="1h")
+
+        with contextlib.ExitStack() as freezes:
+            for other in others:
+                freezes.enter_context(frozen(other.process))
+
+            leaving.put("last", "words")
+            same("beside four hanging peers, a node exits with 0", leaving.stop()[0], 0)
+            same("the remaining peer has its last write", staying.get("/map/last"), b"words")
+
+
+def test_a_node_stays_unready_beside_sidecars_with_a_key():
+    with Stage(SIDECAR) as stage:
+        [sidecar] = stage.sidecars(1, GOSSIP_KEY_FILE=stage.file("keys", run(SIDECAR, "keygen")))
+
+        stage.binary = MINIMAL
+        node = stage.sidecar(new_ip(), SERVICE_DNS_NAME=sidecar.ip)
+        eventually("a refused node says why it is not ready", lambda: b"refuse each other" in node.request("GET", "/readyz").body, node.log)
+
+        # This node starts later, and finds nobody. Its timeout shows that the first node's has passed.
+        stage.sidecar(new_ip(), SERVICE_DNS_NAME=new_ip()).wait_until_ready()
+        same("it stays unready after the timeout, and denies no key", [node.is_ready(), node.status("GET", "/map/a")], [False, 503])

@@ -1,0 +1,39 @@
+"""The programs that the command line names, and what the tests ask of a running one."""
+
+import contextlib
+import socket
+import sys
+from pathlib import Path
+
+from harness import HANG_LIMIT_SECS
+from harness.sidecar import new_ip
+from harness.stage import Stage
+
+MINIMAL, MINIMAL_WITH_GLIBC, SIDECAR = (str(Path(path).resolve()) for path in sys.argv[1:4])
+
+LARGE = bytes(range(256)) * 4096
+
+
+@contextlib.contextmanager
+def lone_node(**settings):
+    with Stage(MINIMAL) as stage:
+        [node] = stage.sidecars_at([new_ip()], **settings)
+        yield stage, node
+
+
+def connect(stage, node, sent=b"", port=None):
+    """A connection on which these bytes have been sent. It lasts as long as the stage."""
+    connection = stage.enter_context(socket.create_connection((node.ip, int(port or node.port)), HANG_LIMIT_SECS))
+    connection.sendall(sent)
+    return connection
+
+
+def read_to_end(connection):
+    with connection.makefile("rb") as stream:
+        return stream.read()
+
+
+def status_figure(node, name):
+    """A line of /proc/PID/status. Memory is in KiB."""
+    lines = Path(f"/proc/{node.process.pid}/status").read_text().splitlines()
+    return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
