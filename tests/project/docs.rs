@@ -191,6 +191,7 @@ fn the_version_is_the_same_everywhere() {
         "README.md",
         "docs/DEVELOPMENT.md",
         "docs/HELM.md",
+        "docs/MINIMAL.md",
         "docs/openapi.yaml",
         "fuzz/Cargo.lock",
     ] {
@@ -207,6 +208,7 @@ fn the_version_is_the_same_everywhere() {
 fn named_versions(text: &str) -> Vec<&str> {
     let markers = [
         "gossip-sidecar:",
+        "gossip-sidecar-minimal:",
         "gossip-sidecar-",
         "target/release-",
         "newTag: ",
