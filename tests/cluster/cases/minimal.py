@@ -84,3 +84,24 @@ def the_minimal_program_comes_and_goes(group):
     swap(group, "gossip-sidecar-minimal")
     check_group(group, "gossip-sidecar-minimal", "swapped back")
     group.check(count_copies(group) == 0, "the keys that a sidecar has deleted stay deleted")
+
+
+@case("minimal-scaling", dns_cache=True, nodes=1)
+def one_pod_and_many(group):
+    install(group)
+
+    group.scale(1)
+    for _ in range(2):
+        group.roll_out()
+    check_group(group, "gossip-sidecar-minimal", "rollouts of one pod")
+
+    group.scale(12)
+    group.roll_out()
+    group.scale(2)
+    check_group(group, "gossip-sidecar-minimal", "to twelve pods and back to two")
+
+    group.rack.dns.kill()
+    group.await_further_writes()
+    group.scale(1)
+    group.rack.dns.start()
+    check_group(group, "gossip-sidecar-minimal", "a pod has left while DNS was down")
