@@ -120,11 +120,14 @@ def borrowed_socket(pid, descriptor):
 
 
 def test_pipelined_requests_take_effect_in_order():
-    pairs = [put_head("a", "Content-Length: 4") + b"%04d" % n + b"GET /map?k=a HTTP/1.1\r\n\r\n" for n in range(200)]
+    """Large reads queue for their pool, so a small write could overtake them."""
+    read = b"GET /map/a HTTP/1.1\r\n\r\n"
+    write = put_head("a", "Content-Length: 5") + b"later"
+
     with lone_node() as (stage, node):
-        connection = connect(stage, node, b"".join(pairs) + b"GET /healthz HTTP/1.0\r\n\r\n")
-        values = re.findall(rb"a=(\d+)", read_to_end(connection))
-        same("each pipelined read sees the write before it", list(map(int, values)), list(range(200)))
+        node.put("a", LARGE)
+        responses = read_to_end(connect(stage, node, read * 10 + write + b"GET /map/a HTTP/1.0\r\n\r\n"))
+        same("pipelined reads see just the writes before them", [responses.count(LARGE), responses[-5:]], [10, b"later"])
 
 
 def unread_bytes(connection):

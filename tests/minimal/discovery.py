@@ -18,6 +18,9 @@ from programs import MINIMAL, MINIMAL_WITH_GLIBC
 NO_ERROR, SERVER_FAILURE, NO_SUCH_NAME = 0, 2, 3
 TYPE_A = 1
 
+# The pods' DNS_CACHE_TIME, and the margin that they add.
+DNS_LAG_SECS = 1 + 5
+
 # A record of this type that points to the question's name, up to its address.
 RECORD_HEAD = bytes.fromhex("c00c000100010000001e0004")
 
@@ -104,10 +107,14 @@ def test_a_full_answer_drops_no_peer():
         pod = start_pod(stage, ip, name, new_name(NO_SUCH_NAME))
         pod.wait_until_ready()
 
+        # For as long as DNS may lag, a pod keeps a new peer in any case.
+        ready_at = time.monotonic()
+        until("a look-up after that time", lambda: query_times[name][-1] > ready_at + DNS_LAG_SECS)
+
         zone[name] = [ip] + [new_ip() for _ in range(27)]
         until("the pod calls an address of the new answer", lambda: any(f"call to {it}:" in pod.log() for it in zone[name]), pod.log)
 
-        # The peer calls nobody, and the hand-over calls every member.
+        # The peer calls nobody, and the drain calls every member.
         pod.put("second", "v")
         pod.stop()
         same("a pod still calls a peer that a full answer omits", peer.status("GET", "/map/second"), 200)

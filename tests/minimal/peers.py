@@ -54,7 +54,7 @@ def test_many_new_nodes_ask_at_once():
         check(peak_kib <= MAX_PEAK_KIB, f"sending the map to {PEERS} slow callers takes {peak_kib} KiB")
 
 
-def test_the_hand_over_does_not_wait_behind_hanging_peers():
+def test_a_drain_beside_hanging_peers():
     with Stage(MINIMAL) as stage:
         leaving, staying, *others = stage.sidecars(6, SYNC_INTERVAL="1h")
 

@@ -61,7 +61,8 @@ same "$(put_text 1 from-sidecar v) $(put_text 3 from-minimal v)" '201 201' "both
 eventually "the sidecar's key is everywhere" all_have_text from-sidecar v
 eventually "the minimal node's key is everywhere" all_have_text from-minimal v
 
-same "$(fetch --upload-file - --output /dev/null --write-out '%{http_code}' "${url[3]}/map?k=x" <<<v)" 201 "the minimal node takes a chunked body"
+same "$(fetch --upload-file - --output /dev/null --write-out '%{http_code}' "${url[3]}/map?k=x" <<<v)" 201 \
+    "the minimal node takes a chunked body"
 
 same "$(delete 2 from-minimal)" 204 "a sidecar deletes the minimal node's key"
 eventually "the key is gone everywhere" all_lack from-minimal
