@@ -228,6 +228,7 @@ const SOCKET_BUFFER_BYTES: usize = 8 * 1024;
 const BUFFERED_BODY_BYTES: usize = 1024;
 const MAX_PROBE_BYTES: u64 = 4096;
 const UNREAD_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+const USAGE: &str = "this program has only PUT and GET /map?k=KEY, and the probes";
 
 /// `tiny_http` reads the heads of requests, and pools of threads answer them. A slow client holds a
 /// thread only while a large body moves, so such requests have pools of their own.
@@ -282,6 +283,7 @@ fn serve(node: &Node, mut request: Request) {
 
     let response = match (operation, body) {
         (Ok(operation), Ok(body)) => carry_out(node, operation, body),
+        (Err(Response { status: status @ (404 | 405), .. }), _) => Response::problem(status, USAGE),
         (Err(error), _) | (_, Err(error)) => error,
     };
     let _ = respond(client, response, method == Method::Head, connection);
@@ -434,12 +436,10 @@ fn choose_peers(node: &Node) -> Vec<SocketAddr> {
 }
 
 /// One headless Service lists all pods, and another the ready ones, for whose map a new pod waits.
-/// The core says when a name is due: every 10 s, and sooner while pods come and go.
 fn look_up_peers(node: &Node) {
     let hosts = node.config.service.iter().chain(&node.config.ready_service);
     for (index, host) in hosts.enumerate() {
-        let due_ms = node.lock().group.members.discovery.due_ms(index);
-        if node.lock().now.uptime_ms < due_ms {
+        if !node.lock().is_look_up_due(index) {
             continue;
         }
 
@@ -652,6 +652,11 @@ impl Connection {
 // --- Bookkeeping: what the core must hear of rounds and calls ---
 
 impl State {
+    /// Every 10 s, or sooner while pods come and go. A drain must not miss this pod's successor.
+    fn is_look_up_due(&self, name: usize) -> bool {
+        self.now.uptime_ms >= self.group.members.discovery.due_ms(name) || self.store.is_draining()
+    }
+
     /// Makes the node ready if no peer is left to wait for, and drops old tombstones. Returns the
     /// pause until the next round.
     fn end_round(&mut self, interval: Duration) -> Duration {

@@ -120,6 +120,23 @@ def test_a_full_answer_drops_no_peer():
         same("a pod still calls a peer that a full answer omits", peer.status("GET", "/map/second"), 200)
 
 
+def test_a_draining_pod_finds_its_successor():
+    """The successor calls nobody, and DNS lists it only when the pod's next look-up is far off."""
+    with Stage(MINIMAL) as stage:
+        [successor] = stage.sidecars(1)
+
+        ip = new_ip()
+        name = new_name([ip])
+        pod = start_pod(stage, ip, name, new_name(NO_SUCH_NAME))
+        pod.wait_until_ready()
+        pod.put("last", "words")
+        until("a long pause of the look-ups", lambda: time.monotonic() > query_times[name][-1] + 2)
+
+        zone[name] = [ip, successor.ip]
+        pod.stop()
+        same("a draining pod looks its peers up again", successor.status("GET", "/map/last"), 200)
+
+
 def test_an_idle_pod_asks_rarely():
     window_secs, max_per_minute = 40, 30
 
