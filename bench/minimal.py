@@ -4,20 +4,19 @@
 Usage: bench/minimal.py STATIC-BINARY...    Needs root and dnsmasq, and takes three minutes for each. .ci/static-build makes the binaries.
 """
 
+import contextlib
 import pathlib
 import random
 import statistics
-import subprocess
 import sys
 import time
 
 sys.dont_write_bytecode = True  # No stray files.
-import network
-from systems import Connection, Processes, cpu_s, is_ready, start_sidecar, wait_until
+from network import Host, Site
+from systems import Connection, Processes, cpu_s, is_ready, wait_until
 
-CLONE_NEWNS = 0x20000
 NAMES = {"SERVICE_DNS_NAME": "shop-gossip.default.svc.cluster.local.", "READY_DNS_NAME": "shop-ready.default.svc.cluster.local."}
-IPS = ["127.66.0.1", "127.66.0.2", "127.66.0.3"]
+PODS = 3
 
 # The warm-up lets the sidecar's interval between rounds grow to its maximum.
 WARM_UP_S = 95
@@ -25,21 +24,27 @@ WINDOW_S = 60
 WRITES = 20
 
 
-def start_nameserver(processes: Processes) -> pathlib.Path:
+def start_nameserver(processes: Processes, site: Site) -> pathlib.Path:
     """Returns its log, which has a line for each query."""
     log = pathlib.Path(processes.folder, "queries")
-    records = [f"--host-record={name.rstrip('.')},{ip}" for name in NAMES.values() for ip in IPS]
+    records = [f"--host-record={name.rstrip('.')},{pod.address}" for name in NAMES.values() for pod in site.pods]
     isolated = ["--keep-in-foreground", "--conf-file=/dev/null", "--pid-file", "--no-resolv", "--no-hosts", "--local=/cluster.local/"]
-    processes.start(["dnsmasq", *isolated, "--user=root", "--log-queries", f"--log-facility={log}", *records])
+    processes.start([*site.nameserver.prefix, "dnsmasq", *isolated, "--user=root", "--log-queries", f"--log-facility={log}", *records])
 
-    wait_until("the nameserver listens", lambda: Connection(("127.0.0.1", 53)))
+    with site.pods[0].entered():
+        wait_until("the nameserver listens", lambda: Connection((site.nameserver.address, 53)))
     return log
 
 
-def seconds_to_spread(number: int) -> float:
+def connect_when_ready(pod: Host) -> Connection:
+    with pod.entered():
+        wait_until("the pod is ready", lambda: is_ready("127.0.0.1"))
+        return Connection(("127.0.0.1", 8080))
+
+
+def seconds_to_spread(clients: list[Connection], number: int) -> float:
     # Otherwise each write would come right after a round.
     time.sleep(random.random())
-    clients = [Connection((ip, 8080)) for ip in IPS]
 
     began = time.monotonic()
     clients[0].http("PUT", f"/map?k={number}")
@@ -48,37 +53,29 @@ def seconds_to_spread(number: int) -> float:
 
 
 def measure(binary: pathlib.Path) -> None:
-    with Processes() as processes:
-        log = start_nameserver(processes)
-        ready_name = {"READY_DNS_NAME": NAMES["READY_DNS_NAME"]}
-        pods = [start_sidecar(processes, binary, ip, [NAMES["SERVICE_DNS_NAME"]], MY_POD_IP=ip, **ready_name) for ip in IPS]
-        wait_until("the pods are ready", lambda: all(map(is_ready, IPS)))
+    with contextlib.ExitStack() as stack:
+        site = Site(stack, 1, PODS)
+        processes = stack.enter_context(Processes())
+        log = start_nameserver(processes, site)
+        pods = [processes.start([*pod.prefix, binary], MY_POD_IP=pod.address, CLIENT_PORT="8080", **NAMES) for pod in site.pods]
         time.sleep(WARM_UP_S)
 
         cpu_before = sum(map(cpu_s, pods))
         queries_before = log.read_text().count(" query[")
         time.sleep(WINDOW_S)
-        millicores = (sum(map(cpu_s, pods)) - cpu_before) / WINDOW_S / len(pods) * 1000
-        queries = (log.read_text().count(" query[") - queries_before) / WINDOW_S / len(pods) * 60
+        millicores = (sum(map(cpu_s, pods)) - cpu_before) / WINDOW_S / PODS * 1000
+        queries = (log.read_text().count(" query[") - queries_before) / WINDOW_S / PODS * 60
 
         status = pathlib.Path(f"/proc/{pods[0].pid}/status").read_text()
         resident_mib = int(status.split("VmRSS:")[1].split()[0]) / 1024
-        delays_ms = [seconds_to_spread(number) * 1000 for number in range(WRITES)]
+
+        clients = [connect_when_ready(pod) for pod in site.pods]
+        delays_ms = [seconds_to_spread(clients, number) * 1000 for number in range(WRITES)]
 
     print(f"{binary.name}: {binary.stat().st_size} bytes")
     print(f"  idle: {resident_mib:.2f} MiB, {millicores:.2f} millicores, {queries:.0f} DNS queries a minute")
     print(f"  a write is everywhere after {statistics.median(delays_ms):.1f} ms; at most {max(delays_ms):.1f} ms in {WRITES} writes")
 
 
-def main() -> None:
-    network.isolate()
-    network.libc("unshare", CLONE_NEWNS)
-    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
-
-    with Processes() as files:
-        subprocess.run(["mount", "--bind", files.file("resolv.conf", "nameserver 127.0.0.1\n"), "/etc/resolv.conf"], check=True)
-        for path in sys.argv[1:] or sys.exit(__doc__):
-            measure(pathlib.Path(path).resolve(strict=True))
-
-
-main()
+for path in sys.argv[1:] or sys.exit(__doc__):
+    measure(pathlib.Path(path).resolve(strict=True))
