@@ -408,15 +408,25 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// The pause between the rounds of a node that is joining or draining.
 const SHORT_PAUSE: Duration = Duration::from_millis(100);
+/// While the map does not change, a node saves processor time by calling less often.
+const IDLE_AFTER_ROUNDS: u64 = 10;
+const IDLE_ROUNDS_PER_CALL: u64 = 3;
 /// musl may cut a DNS answer short without saying so, at about 512 bytes with all overhead.
 const FULL_ANSWER_BYTES: usize = 400;
 
 /// Each round makes the map equal to that of one peer. All nodes do that, so the number of nodes
 /// that have a write multiplies with each round.
 fn gossip(node: &Node) {
+    let mut last_revision = 0;
+    let mut quiet_rounds = 0;
     loop {
+        // The revision counts the changes of the map, a peer's writes included.
+        let revision = node.lock().store.revision();
+        quiet_rounds = if revision == last_revision { quiet_rounds + 1 } else { 0 };
+        last_revision = revision;
+
         look_up_peers(node);
-        call_all(node, &choose_peers(node));
+        call_all(node, &choose_peers(node, quiet_rounds));
 
         let pause = node.lock().end_round(node.config.sync_interval);
         thread::sleep(pause.mul_f32(0.5 + fastrand::f32()));
@@ -424,7 +434,7 @@ fn gossip(node: &Node) {
 }
 
 /// One random peer; or all, while this node is new or has been cut off for long.
-fn choose_peers(node: &Node) -> Vec<SocketAddr> {
+fn choose_peers(node: &Node, quiet_rounds: u64) -> Vec<SocketAddr> {
     let State { group, now, .. } = &mut *node.lock();
     let peers = group.members.addresses();
 
@@ -432,7 +442,10 @@ fn choose_peers(node: &Node) -> Vec<SocketAddr> {
     if is_new || group.params(*now).is_isolated {
         return peers;
     }
-    fastrand::choice(peers).into_iter().collect()
+
+    let is_idle = quiet_rounds > IDLE_AFTER_ROUNDS && !node.config.is_sync_interval_set;
+    let skips_round = is_idle && quiet_rounds % IDLE_ROUNDS_PER_CALL != 0;
+    if skips_round { Vec::new() } else { fastrand::choice(peers).into_iter().collect() }
 }
 
 /// One headless Service lists all pods, and another the ready ones, for whose map a new pod waits.

@@ -67,6 +67,30 @@ def test_a_drain_beside_hanging_peers():
             same("the remaining peer has its last write", staying.get("/map/last"), b"words")
 
 
+def test_an_idle_node_calls_less_often():
+    """Two nodes call a sidecar each. Only the one that has been given SYNC_INTERVAL keeps its pace."""
+    with Stage(SIDECAR) as stage:
+        called_by_steady, called_by_idle = (stage.sidecars(1)[0] for _ in range(2))
+
+        stage.binary = MINIMAL
+        stage.sidecar(new_ip(), SERVICE_DNS_NAME=called_by_steady.ip, SYNC_INTERVAL="1s")
+        idle = stage.sidecar(new_ip(), SERVICE_DNS_NAME=called_by_idle.ip)
+
+        def calls_during(rounds):
+            """A call has two exchanges."""
+            goal = called_by_steady.stat("nInSyncs") + 2 * rounds
+            before = called_by_idle.stat("nInSyncs")
+            until(f"{rounds} rounds", lambda: called_by_steady.stat("nInSyncs") >= goal)
+            return (called_by_idle.stat("nInSyncs") - before) / 2
+
+        calls_during(15)
+        calls = calls_during(24)
+        check(0 < calls <= 14, f"an idle node calls in {calls:.0f} of 24 rounds")
+
+        idle.put("a", "news")
+        eventually("its write still spreads", lambda: called_by_idle.status("GET", "/map/a") == 200)
+
+
 def test_a_node_stays_unready_beside_sidecars_with_a_key():
     with Stage(SIDECAR) as stage:
         [sidecar] = stage.sidecars(1, GOSSIP_KEY_FILE=stage.file("keys", run(SIDECAR, "keygen")))
