@@ -116,6 +116,10 @@ grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.
 # The README also names the Deployment of k8s-deploy.yaml.
 grep '^  name: ' "$root/k8s-deploy.yaml" >>"$scratch/rendered.yaml"
 
+# The page of the minimal program edits that file, and has to build the image that it puts there.
+cp "$root/k8s-deploy.yaml" .
+eval "$(sed -n 's/ | kubectl apply -f -$//p' "$root/docs/MINIMAL.md")" | grep ' image: ' >>"$scratch/rendered.yaml"
+
 # The image for development is named by the page's compose.yaml.
 grep -h ' image: gossip-sidecar:' "$root/docs/DEVELOPMENT.md" >>"$scratch/rendered.yaml"
 
