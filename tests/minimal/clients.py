@@ -230,7 +230,7 @@ def test_what_only_the_sidecar_has():
 
 
 def test_ipv6_and_probes():
-    settings = {"CLIENT_BIND": "127.0.0.1,::1", "METRICS_BIND": "[::]:46748,0.0.0.0:46748", "PEER_BIND": "::1", "SERVICE_DNS_NAME": "::1"}
+    settings = {"CLIENT_BIND": "127.0.0.1,::1", "METRICS_BIND": "[::]:4748,0.0.0.0:4748", "PEER_BIND": "::1", "SERVICE_DNS_NAME": "::1"}
     with Stage(MINIMAL) as stage:
         node = stage.sidecar("127.0.0.1", **settings)
         node.wait_until_ready()
@@ -238,11 +238,11 @@ def test_ipv6_and_probes():
         same("the map is served on ::1", request(("::1", 4747), "GET", "/map/a"), (200, b"secret"))
 
         for ip in ["127.0.0.1", "::1"]:
-            statuses = [request((ip, 46748), "GET", path).status for path in ["/healthz", "/readyz", "/map/a", "/metrics"]]
+            statuses = [request((ip, 4748), "GET", path).status for path in ["/healthz", "/readyz", "/map/a", "/metrics"]]
             same(f"on {ip}, the port for probes has nothing else", statuses, [200, 200, 501, 501])
 
         threads = status_figure(node, "Threads")
-        silent = [connect(stage, node, b"GET /", 46748) for _ in range(2 * CROWD)]
+        silent = [connect(stage, node, b"GET /", 4748) for _ in range(2 * CROWD)]
         check(read_to_end(silent[0]).startswith(b"HTTP/1.1 501"), "that port gives up on a silent client")
         check(status_figure(node, "Threads") < threads + CROWD, "and has fewer threads than clients")
 
