@@ -40,7 +40,7 @@ impl Transport {
 
 /// Listens on all `addresses`. Duplicates, and addresses that a wildcard covers, share a socket. On
 /// a host without IPv6, an IPv6 address is skipped unless nothing else would be left. All addresses
-/// with [`ANY_PORT`] get the same port.
+/// with `ANY_PORT` get the same port.
 ///
 /// An error advises the operator to change `port_setting` or `bind_setting`.
 pub fn bind_all(
