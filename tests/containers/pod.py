@@ -6,7 +6,6 @@ import os
 import socket
 import sys
 import tempfile
-from pathlib import Path
 
 from harness import HANG_LIMIT_SECS, ROOT
 from harness.commands import attempt, run
@@ -109,10 +108,6 @@ class Pod(Endpoint):
 
     def log(self):
         return log_of(self.name)
-
-    def process_status(self, name):
-        lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
-        return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
 
     def resident_mib(self):
         return self.process_status("VmRSS") / 1024

@@ -96,6 +96,11 @@ class Endpoint:
     def stat(self, name):
         return int(self.stats()[name])
 
+    def process_status(self, name):
+        """A figure of /proc/PID/status, for an endpoint that has a `pid`. Memory is in KiB."""
+        lines = Path(f"/proc/{self.pid}/status").read_text().splitlines()
+        return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
+
     def is_ready(self):
         return self.status("GET", "/readyz") == 200
 
@@ -117,6 +122,10 @@ class Sidecar(Endpoint):
 
         first_ip = self.settings["CLIENT_BIND"].split(",")[0].strip()
         super().__init__(first_ip, self.settings.get("CLIENT_PORT") or 80, self.settings.get("CLIENT_SOCKET"))
+
+    @property
+    def pid(self):
+        return self.process.pid
 
     def __enter__(self):
         self.start()

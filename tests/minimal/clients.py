@@ -17,15 +17,7 @@ from harness.report import check, eventually, same
 from harness.sidecar import Sidecar, new_ip, request
 from harness.stage import Stage
 from harness.wait import until
-from programs import (
-    LARGE,
-    MINIMAL,
-    SIDECAR,
-    connect,
-    lone_node,
-    read_to_end,
-    status_figure,
-)
+from programs import LARGE, MINIMAL, SIDECAR, connect, lone_node, read_to_end
 
 UPGRADE = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAEAAEAA"}
 
@@ -152,7 +144,7 @@ def test_unfinished_uploads():
         same("another upload is answered meanwhile", node.status("PUT", "/map/another", LARGE), 201)
 
         uploads += [connect(stage, node, beginning) for beginning in beginnings for _ in range(CROWD // 4)]
-        until("tiny_http has the connections", lambda: status_figure(node, "Threads") > len(uploads))
+        until("tiny_http has the connections", lambda: node.process_status("Threads") > len(uploads))
         found = [node.status("PUT", "/map/a", b"1"), node.get("/map/a"), node.get("/map/large") == LARGE, node.is_ready()]
         same(f"beside {len(uploads)} unfinished uploads, reads and small writes are answered", found, [201, b"1", True, True])
 
@@ -241,10 +233,10 @@ def test_ipv6_and_probes():
             statuses = [request((ip, 4748), "GET", path).status for path in ["/healthz", "/readyz", "/map/a", "/metrics"]]
             same(f"on {ip}, the port for probes has nothing else", statuses, [200, 200, 501, 501])
 
-        threads = status_figure(node, "Threads")
+        threads = node.process_status("Threads")
         silent = [connect(stage, node, b"GET /", 4748) for _ in range(2 * CROWD)]
         check(read_to_end(silent[0]).startswith(b"HTTP/1.1 501"), "that port gives up on a silent client")
-        check(status_figure(node, "Threads") < threads + CROWD, "and has fewer threads than clients")
+        check(node.process_status("Threads") < threads + CROWD, "and has fewer threads than clients")
 
         results = [attempt(MINIMAL, *command, env=node.settings).returncode for command in [["health"], ["health", "--ready"]]]
         same("`health` finds the node", results, [0, 0])

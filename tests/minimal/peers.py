@@ -8,7 +8,7 @@ from harness.report import check, eventually, same
 from harness.sidecar import frozen, new_ip
 from harness.stage import Stage
 from harness.wait import until
-from programs import LARGE, MINIMAL, SIDECAR, connect, lone_node, status_figure
+from programs import LARGE, MINIMAL, SIDECAR, connect, lone_node
 
 KEYS = "abc"
 PEERS = 16
@@ -34,7 +34,7 @@ def test_a_new_node_fetches_the_map_once():
 
         newcomer = stage.sidecar(new_ip(), SERVICE_DNS_NAME=",".join(peer.ip for peer in peers))
         newcomer.wait_until_ready()
-        peak_kib = status_figure(newcomer, "VmHWM")
+        peak_kib = newcomer.process_status("VmHWM")
         check(has_map(newcomer) and peak_kib <= MAX_PEAK_KIB, f"beside {PEERS} peers, a new node gets the map in {peak_kib} KiB")
 
 
@@ -50,7 +50,7 @@ def test_many_new_nodes_ask_at_once():
             with caller.makefile("rb") as lines:
                 assert any(line.startswith(b"put ") for line in lines), "a caller is sent no entry"
 
-        peak_kib = status_figure(node, "VmHWM")
+        peak_kib = node.process_status("VmHWM")
         check(peak_kib <= MAX_PEAK_KIB, f"sending the map to {PEERS} slow callers takes {peak_kib} KiB")
 
 

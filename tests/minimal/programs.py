@@ -31,9 +31,3 @@ def connect(stage, node, sent=b"", port=None):
 def read_to_end(connection):
     with connection.makefile("rb") as stream:
         return stream.read()
-
-
-def status_figure(node, name):
-    """A line of /proc/PID/status. Memory is in KiB."""
-    lines = Path(f"/proc/{node.process.pid}/status").read_text().splitlines()
-    return next(int(line.split()[1]) for line in lines if line.startswith(name + ":"))
