@@ -87,7 +87,7 @@ snapshots:
   enabled: false
   claim:
     # One PersistentVolumeClaim for all pods. Name an existing claim, or let the chart create GROUP-gossip, which neither `helm
-    # uninstall` nor Argo CD deletes. A new volume often needs `fsGroup: 65532` in the pod's securityContext.
+    # uninstall`, Argo CD nor Flux deletes. A new volume often needs `fsGroup: 65532` in the pod's securityContext.
     existing: ""
     create: false
     size: 1Gi

@@ -420,6 +420,7 @@ def test_advice(chart):
 
     claim = chart.render({"snapshots": {"enabled": True, "claim": {"create": True}}})["PersistentVolumeClaim"]
     chart.same("Argo CD does not prune the claim", claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"], "Prune=false")
+    chart.same("nor does Flux", claim["metadata"]["annotations"]["kustomize.toolkit.fluxcd.io/prune"], "disabled")
 
 
 def test_security_context(chart):

@@ -127,6 +127,7 @@ def test_nothing_of_the_users_changes():
 
 def test_the_claim_lands_beside_the_workload():
     theirs = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "uploads"}}
+    never_pruned = {"argocd.argoproj.io/sync-options": "Prune=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
 
     for kind, component in COMPONENT_FOR.items():
         for namespace, fields in [(None, {}), ("2024", {}), ("prod", {"namePrefix": "new-"}), ("prod", {"namespace": "staging"})]:
@@ -135,7 +136,7 @@ def test_the_claim_lands_beside_the_workload():
             documents = render(given, [component, *folders_for(kind, "snapshots/claim")], **fields)
 
             claim = one(filter(is_added, documents), "PersistentVolumeClaim")["metadata"]
-            same(f"{name}: Argo CD does not prune the claim", claim.pop("annotations"), {"argocd.argoproj.io/sync-options": "Prune=false"})
+            same(f"{name}: neither Argo CD nor Flux prunes the claim", claim.pop("annotations"), never_pruned)
             same(f"{name}: the claim is named, labelled and placed like the Service", claim, one(documents, "Service")["metadata"])
             same(f"{name}: that is beside the workload", claim.get("namespace"), one(documents, kind)["metadata"].get("namespace"))
 

@@ -139,9 +139,10 @@ kind: PersistentVolumeClaim
 metadata:
   {{- include "gossip-sidecar.metadata" . | nindent 2 }}
   annotations:
-    # Neither a roll-back, nor `helm uninstall`, nor Argo CD's pruning may delete the map.
+    # Neither a roll-back, nor `helm uninstall`, nor pruning by Argo CD or Flux may delete the map.
     helm.sh/resource-policy: keep
     argocd.argoproj.io/sync-options: Prune=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   accessModes: [{{ $claim.accessMode }}]
   {{- with $claim.storageClassName }}

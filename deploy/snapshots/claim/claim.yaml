@@ -7,6 +7,7 @@ metadata:
   annotations:
     # Reverting the commit that added the claim must not delete the map.
     argocd.argoproj.io/sync-options: Prune=false
+    kustomize.toolkit.fluxcd.io/prune: disabled
 spec:
   # ReadWriteOnce means one node, not one pod: all pods must run on the node that has the volume. For pods on several nodes, patch
   # the claim before it is created: set ReadWriteMany, and a storageClassName that supports that mode.
