@@ -182,6 +182,7 @@ fn the_version_is_the_same_everywhere() {
         "deploy/encryption/job.yaml",
         "deploy/example/kustomization.yaml",
         "deploy/example/helm.patch",
+        "deploy/example/helmrelease.yaml",
         "deploy/helm/Chart.yaml",
         "deploy/injection/policy.yaml",
         "deploy/job.yaml",

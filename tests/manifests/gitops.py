@@ -1,0 +1,266 @@
+"""The blocks and the advice of docs/GITOPS.md, under imitations of Flux and Argo CD. Each imitation names the source that it follows.
+
+Usage: tests/manifests/gitops.py    Needs PyYAML, git, kubectl or kustomize, and `.ci/install helm3`.
+The last line is the verdict: "gitops: N passed, N failed".
+"""
+
+import contextlib
+import functools
+import http.server
+import os
+import re
+import shutil
+import tempfile
+import threading
+from pathlib import Path
+
+import yaml
+from application import GROUP_LABEL, workload
+from harness import ROOT
+from harness.commands import attempt, output_of, run
+from harness.manifests import (
+    KUSTOMIZE,
+    init_container,
+    kustomize,
+    layer,
+    objects_in,
+    pod_of,
+    selects,
+    settings_of,
+    try_helm,
+)
+from harness.pages import block
+from harness.report import run_tests, same, suite, tests_in
+
+PAGE = "docs/GITOPS.md"
+NESTED = block(PAGE, "# apps/my-shop/kustomization.yaml")
+CHART = ROOT / "tests/deploy/foreign-chart"
+WAVE = "argocd.argoproj.io/sync-wave"
+
+
+@contextlib.contextmanager
+def repository(files):
+    """A folder with a copy of deploy/, and with these texts by their paths."""
+    with tempfile.TemporaryDirectory() as top:
+        shutil.copytree(ROOT / "deploy", Path(top, "gossip-sidecar/deploy"))
+
+        for path, text in files.items():
+            Path(top, path).parent.mkdir(parents=True, exist_ok=True)
+            Path(top, path).write_text(text)
+
+        yield Path(top)
+
+
+def without_dot_files(top):
+    return {"PATH": os.environ["PATH"], "HOME": top}
+
+
+def application_in(folder, document, **fields):
+    kustomization = {"resources": ["all.yaml"], **fields}
+    return {f"{folder}/all.yaml": yaml.safe_dump(document), f"{folder}/kustomization.yaml": yaml.safe_dump(kustomization)}
+
+
+def nested(document, install=NESTED, **fields):
+    """The files of the page's layout. The fields are those of the application's own kustomization."""
+    return application_in("apps/my-shop/app", document, **fields) | {"apps/my-shop/kustomization.yaml": install}
+
+
+def with_claim(install):
+    return install.replace("images:", "  - ../../gossip-sidecar/deploy/snapshots/claim\nimages:")
+
+
+def of_kind(kind, objects):
+    return [it for it in objects if it["kind"] == kind]
+
+
+def names_of_init_containers(document):
+    return [it["name"] for it in pod_of(document)["spec"].get("initContainers", [])]
+
+
+def build_discovered_as_flux(folder):
+    """scanManifests in fluxcd/pkg: a subfolder with a kustomization becomes a resource, and is not entered."""
+    found = sorted(it.parent.name for it in folder.glob("*/kustomization.yaml"))
+    (folder / "kustomization.yaml").write_text(yaml.safe_dump({"resources": found}))
+    return attempt(*KUSTOMIZE, folder)
+
+
+def build_discovered_as_argo(folder):
+    """filterApps in Argo CD's directory generator: each folder that matches FOLDER/* becomes an Application."""
+    return [it for found in sorted(folder.iterdir()) if found.is_dir() for it in objects_in(run(*KUSTOMIZE, found))]
+
+
+def deploy(files, **overrides):
+    """GenerateManifest in fluxcd/pkg, and Build in Argo CD's util/kustomize: overrides join the lists of the deployed kustomization."""
+    with repository(files) as top:
+        file = top / "apps/my-shop/kustomization.yaml"
+        kustomization = yaml.safe_load(file.read_text())
+        for key, items in overrides.items():
+            kustomization[key] = (kustomization[key] or []) + items
+        file.write_text(yaml.safe_dump(kustomization))
+
+        return objects_in(run(*KUSTOMIZE, file.parent))
+
+
+def test_a_nested_clone_is_committed_only_without_its_history():
+    def committed_files(keeps_history):
+        with repository({}) as top:
+            git = functools.partial(run, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", env=without_dot_files(top))
+            git("init", cwd=top / "gossip-sidecar")
+            git("add", ".", cwd=top / "gossip-sidecar")
+            git("commit", "--message=Release", cwd=top / "gossip-sidecar")
+
+            if not keeps_history:
+                shutil.rmtree(top / "gossip-sidecar/.git")
+
+            git("init", cwd=top)
+            git("add", ".", cwd=top)
+            return git("ls-files", cwd=top).splitlines()
+
+    same("of a clone, only the name is committed", committed_files(keeps_history=True), ["gossip-sidecar"])
+    same("without .git, the components are", "gossip-sidecar/deploy/sidecar/kustomization.yaml" in committed_files(False), True)
+
+
+def test_folders_side_by_side_are_both_deployed():
+    install = block("README.md", "resources: [../my-shop]").replace("../gossip-sidecar", "../../gossip-sidecar")
+    files = application_in("apps/my-shop", workload(name="my-shop")) | {"apps/my-shop-gossip/kustomization.yaml": install}
+
+    with repository(files) as top:
+        found = [names_of_init_containers(it) for it in of_kind("Deployment", build_discovered_as_argo(top / "apps"))]
+        same("Argo CD deploys the application without and with the sidecar", found, [["migrate"], ["gossip-sidecar", "migrate"]])
+        same("Flux fails", "already registered id" in build_discovered_as_flux(top / "apps").stderr, True)
+
+
+def test_the_nested_layout_is_deployed_once():
+    with repository(nested(workload(name="my-shop"))) as top:
+        by_argo = build_discovered_as_argo(top / "apps")
+        by_flux = objects_in(output_of(build_discovered_as_flux(top / "apps")))
+
+    same("both programs deploy the same", by_flux, by_argo)
+
+    readme = yaml.safe_load(block("README.md", "resources: [../my-shop]"))
+    expected = kustomize(layer([workload(name="my-shop")]), layer([], ["sidecar"], images=readme["images"]))
+    same("that is what the README's install gives", by_flux, expected)
+
+
+def test_an_override_needs_the_rendered_image():
+    document = workload(name="my-shop")
+    pod_of(document)["spec"]["containers"][0]["image"] = "my-shop"
+    files = nested(document, images=[{"name": "my-shop", "newName": "registry.example.com/my-shop", "newTag": "old"}])
+
+    for name, tag in [("my-shop", "old"), ("registry.example.com/my-shop", "new")]:
+        [found] = of_kind("Deployment", deploy(files, images=[{"name": name, "newTag": "new"}]))
+        image = pod_of(found)["spec"]["containers"][0]["image"]
+        same(f"an override of {name} deploys the {tag} tag", image, f"registry.example.com/my-shop:{tag}")
+
+
+def test_a_controllers_patches_run_after_the_components():
+    document = workload(name="my-shop")
+    pod_of(document)["spec"]["volumes"] = [{"name": it, "persistentVolumeClaim": {"claimName": it}} for it in ["uploads", "data"]]
+
+    def claims_after(patch):
+        patches = [{"target": {"kind": "Deployment"}, "patch": yaml.safe_dump(patch)}]
+        [found] = of_kind("Deployment", deploy(nested(document), patches=patches))
+        volumes = pod_of(found)["spec"]["volumes"]
+        return {it["name"]: it["persistentVolumeClaim"]["claimName"] for it in volumes if "persistentVolumeClaim" in it}
+
+    by_position = [{"op": "replace", "path": "/spec/template/spec/volumes/1/persistentVolumeClaim/claimName", "value": "site"}]
+    same("a patch of the second volume hits the first", claims_after(by_position), {"uploads": "site", "data": "data"})
+
+    pod = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "site"}}]}
+    by_name = {"kind": "Deployment", "metadata": {"name": "any"}, "spec": {"template": {"spec": pod}}}
+    same("a patch by name hits its volume", claims_after(by_name), {"uploads": "uploads", "data": "site"})
+
+
+def test_the_empty_list_of_patches_can_go():
+    # Build in Argo CD's util/kustomize appends to `patches` only if that key is absent or a list.
+    shortened = NESTED.removesuffix("patches:\n")
+    same("without its last line, the kustomization lacks the key", "patches" in yaml.safe_load(shortened), False)
+
+    document = workload(name="my-shop")
+    same("and renders the same", deploy(nested(document, shortened)), deploy(nested(document)))
+
+
+def test_the_claim_joins_the_workloads_wave():
+    document = workload(name="my-shop", annotations={WAVE: "2"})
+
+    for patch, wave in [("", None), (block(PAGE, WAVE), "2")]:
+        [claim] = of_kind("PersistentVolumeClaim", deploy(nested(document, with_claim(NESTED) + patch)))
+        annotations = claim["metadata"]["annotations"]
+
+        same(f"{'with' if patch else 'without'} the patch, the claim's wave is {wave}", annotations.get(WAVE), wave)
+        same("and Argo CD does not prune the claim", annotations["argocd.argoproj.io/sync-options"], "Prune=false")
+
+
+class QuietHandler(http.server.SimpleHTTPRequestHandler):
+    def log_message(self, *_):
+        pass
+
+
+@contextlib.contextmanager
+def chart_repository():
+    """Serves somebody else's chart on loopback, and yields the URL."""
+    with tempfile.TemporaryDirectory() as folder:
+        output_of(try_helm("helm3", "package", CHART, "--destination", folder))
+        output_of(try_helm("helm3", "repo", "index", folder))
+
+        handler = functools.partial(QuietHandler, directory=folder)
+        with http.server.HTTPServer(("127.0.0.1", 0), handler) as server:
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            try:
+                yield f"http://127.0.0.1:{server.server_port}"
+            finally:
+                server.shutdown()
+
+
+def test_argo_takes_a_chart_through_kustomize():
+    roles, install = "with-sidecar/chart/kustomization.yaml", "with-sidecar/kustomization.yaml"
+    files = {it: block("docs/HELM.md", f"# {it}") for it in [roles, install]}
+    files["with-sidecar/chart/values.yaml"] = "podAnnotations: {from: values}"
+
+    with chart_repository() as url:
+        charts, count = re.subn(r"https://\S+", url, block(PAGE, "helmCharts:"))
+        assert count == 1, "the block names one repository"
+        files[roles] = files[roles].replace("resources: [/dev/stdin]\n", charts)
+
+        # Older versions of kustomize cannot run Helm 4.
+        with repository(files) as top:
+            options = ["--enable-helm", "--helm-command=helm3"]
+            objects = objects_in(run(*KUSTOMIZE, *options, top / "with-sidecar", env=without_dot_files(top)))
+
+    members = {it["metadata"]["name"]: it for it in of_kind("Deployment", objects) if "gossip-sidecar" in names_of_init_containers(it)}
+    groups = {name: settings_of(it)["CLUSTER"] for name, it in members.items()}
+    same("the workloads with a role share a map", groups, {"my-shop": "my-shop", "my-shop-worker": "my-shop"})
+    same("the values are used", pod_of(members["my-shop"])["metadata"]["annotations"], {"from": "values"})
+
+    services = [it["metadata"] for it in of_kind("Service", objects) if it["metadata"]["name"] in ["my-shop-gossip", "my-shop-ready"]]
+    same("both Services are in the release's namespace", [it["namespace"] for it in services], ["prod", "prod"])
+
+
+def encrypted_plain_manifests():
+    """deploy/plain.yaml after the steps that its comments give for encryption."""
+    text = (ROOT / "deploy/plain.yaml").read_text()
+    text = re.sub(r"# (- \{name: GOSSIP_KEY_FILE|volumeMounts:|volumes:|  - \{name: gossip-key)", r"\1", text)
+    return objects_in(text.replace("memory: 31Mi", "memory: 32Mi"))
+
+
+def test_a_helm_release_takes_the_plain_blocks():
+    *services, release = objects_in((ROOT / "deploy/example/helmrelease.yaml").read_text())
+    [renderer] = release["spec"]["postRenderers"]
+
+    # Run in helm-controller's internal/postrender: Helm's output is the only resource of a kustomization with these patches.
+    chart = objects_in(output_of(try_helm("helm3", "template", release["metadata"]["name"], CHART, "--no-hooks")))
+    before, after = kustomize(layer(chart)), kustomize(layer(chart, **renderer["kustomize"]))
+
+    [patched] = [it for it in after if it not in before]
+    same("one workload is patched", pod_of(patched)["metadata"]["labels"][GROUP_LABEL], patched["metadata"]["name"])
+    same("both Services list its pods", [selects({"matchLabels": it["spec"]["selector"]}, patched) for it in services], [True, True])
+
+    plain = encrypted_plain_manifests()
+    [model] = of_kind("Deployment", plain)
+    same("the Services are those of plain.yaml", services, of_kind("Service", plain))
+    same("so is the sidecar, which starts first", pod_of(patched)["spec"]["initContainers"][0], init_container(model))
+    same("and so is the key's volume", pod_of(patched)["spec"]["volumes"][0], pod_of(model)["spec"]["volumes"][0])
+
+
+with suite("gitops"):
+    run_tests(tests_in(globals()))
