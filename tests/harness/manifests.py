@@ -1,5 +1,6 @@
 """Renders deploy/ with kustomize and Helm, and reads the workloads that come out."""
 
+import contextlib
 import json
 import os
 import re
@@ -42,6 +43,36 @@ def try_to_kustomize(*layers):
 
 def kustomize(*layers):
     return objects_in(output_of(try_to_kustomize(*layers)))
+
+
+@contextlib.contextmanager
+def repository(files):
+    """A folder with a copy of deploy/, and with these texts by their paths."""
+    with tempfile.TemporaryDirectory() as top:
+        shutil.copytree(ROOT / "deploy", Path(top, "gossip-sidecar/deploy"))
+
+        for path, text in files.items():
+            Path(top, path).parent.mkdir(parents=True, exist_ok=True)
+            Path(top, path).write_text(text)
+
+        yield Path(top)
+
+
+def application_in(folder, *documents, **fields):
+    """The files of an application. The fields are those of its own kustomization."""
+    kustomization = {"resources": ["all.yaml"], **fields}
+    return {f"{folder}/all.yaml": yaml.safe_dump_all(documents), f"{folder}/kustomization.yaml": yaml.safe_dump(kustomization)}
+
+
+def try_to_install(text, *documents, **fields):
+    """Runs kustomize in the README's three folders, with this text as the install's kustomization."""
+    with repository(application_in("my-shop", *documents, **fields) | {"my-shop-gossip/kustomization.yaml": text}) as top:
+        return attempt(*KUSTOMIZE, top / "my-shop-gossip")
+
+
+def render_install(text, *documents, **fields):
+    """The objects by kind and name."""
+    return {(it["kind"], it["metadata"]["name"]): it for it in objects_in(output_of(try_to_install(text, *documents, **fields)))}
 
 
 def write_chart(folder, template, subcharts=(ROOT / "deploy/helm",), values=None, **dependency):

@@ -4,6 +4,7 @@ import yaml
 from harness import ROOT
 from harness.pages import blocks
 
+PAGES = ["README.md", *sorted(ROOT.glob("docs/**/*.md")), "deploy/README.md"]
 COMPONENT_FOR = {"Deployment": "component", "StatefulSet": "statefulset", "DaemonSet": "daemonset"}
 GROUP_LABEL = "gossip-sidecar/group"
 MESH_ANNOTATIONS = [
@@ -34,6 +35,10 @@ def folders_for(kind, *parts):
 
 def documented_patches(words, *, uncommented=False):
     """The patches of each block in the documents that has these words."""
-    pages = [*sorted(ROOT.glob("docs/**/*.md")), "deploy/README.md"]
-    found = [block for page in pages for block in blocks(page, "yaml") if block.startswith("patches:") and words in block]
-    return [yaml.safe_load(block.replace("# - ", "- ") if uncommented else block)["patches"] for block in found]
+    found = [it for it in patch_blocks() if words in it]
+    return [yaml.safe_load(it.replace("# - ", "- ") if uncommented else it) for it in found]
+
+
+def patch_blocks():
+    """The blocks that a user pastes at the end of a kustomization."""
+    return [block for page in PAGES for block in blocks(page, "yaml") if block.startswith("  - target:")]

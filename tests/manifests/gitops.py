@@ -12,7 +12,6 @@ import re
 import shutil
 import tempfile
 import threading
-from pathlib import Path
 
 import yaml
 from application import GROUP_LABEL, workload
@@ -20,11 +19,13 @@ from harness import ROOT
 from harness.commands import attempt, output_of, run
 from harness.manifests import (
     KUSTOMIZE,
+    application_in,
     init_container,
     kustomize,
     layer,
     objects_in,
     pod_of,
+    repository,
     selects,
     settings_of,
     try_helm,
@@ -38,26 +39,8 @@ CHART = ROOT / "tests/deploy/foreign-chart"
 WAVE = "argocd.argoproj.io/sync-wave"
 
 
-@contextlib.contextmanager
-def repository(files):
-    """A folder with a copy of deploy/, and with these texts by their paths."""
-    with tempfile.TemporaryDirectory() as top:
-        shutil.copytree(ROOT / "deploy", Path(top, "gossip-sidecar/deploy"))
-
-        for path, text in files.items():
-            Path(top, path).parent.mkdir(parents=True, exist_ok=True)
-            Path(top, path).write_text(text)
-
-        yield Path(top)
-
-
 def without_dot_files(top):
     return {"PATH": os.environ["PATH"], "HOME": top}
-
-
-def application_in(folder, document, **fields):
-    kustomization = {"resources": ["all.yaml"], **fields}
-    return {f"{folder}/all.yaml": yaml.safe_dump(document), f"{folder}/kustomization.yaml": yaml.safe_dump(kustomization)}
 
 
 def nested(document, install=NESTED, **fields):

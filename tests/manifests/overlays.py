@@ -417,7 +417,7 @@ def init_containers(documents, kind):
 
 def test_the_mirror_runs_between_sidecar_and_application():
     expected = [("gossip-sidecar", "Always"), ("gossip-mirror-once", None), ("gossip-mirror", "Always"), ("migrate", None)]
-    [for_prefix] = documented_patches("args: [mirror")
+    [for_prefix] = documented_patches("value: nginx/")
 
     for kind, component in COMPONENT_FOR.items():
         mirror, *others = folders_for(kind, "mirror", "encryption", "snapshots")

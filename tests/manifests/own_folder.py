@@ -92,7 +92,7 @@ def test_the_move_from_component_happens_in_place():
 
 
 def test_blue_and_green_go_around_the_install():
-    [patches] = documented_patches("my-shop-green")
+    patches = yaml.safe_load(block("deploy/README.md", "value: my-shop-green"))["patches"]
     base = layer([application()])
 
     same("around the install, green stays in the group", group_of(deployment(base, install(), layer(patches=patches))), "my-shop")
@@ -111,15 +111,11 @@ def test_a_patch_of_the_sidecar_works_only_in_the_installs_folder():
     same("further in, it matches nothing", further_in, deployment(layer([application()]), install()))
 
 
-def test_the_spread_and_a_job_need_the_deployed_name():
+def test_a_job_needs_the_deployed_name():
     overlay = layer([application()], namePrefix="prod-")
     group = deployment(overlay, install())
 
     for name, is_right in [("prod-my-shop", True), ("my-shop", False)]:
-        patches = yaml.safe_load(block("docs/KUBERNETES.md", "topologySpreadConstraints").replace("my-shop", name))["patches"]
-        [constraint] = pod_of(deployment(overlay, install(patches=patches)))["spec"]["topologySpreadConstraints"]
-        same(f"whether a spread by {name} counts the pods", selects(constraint["labelSelector"], group), is_right)
-
         job = yaml.safe_load((ROOT / "deploy/encryption/job.yaml").read_text().replace("my-shop", name))
         matches = [
             settings_of(job)["CLUSTER"] == settings_of(group)["CLUSTER"],

@@ -1,25 +1,31 @@
-"""The two kustomizations of docs/EDGE.md add what a small site needs, and keep what the application has.
+"""The kustomizations of docs/EDGE.md and their components add what a small site needs, and keep what the application has.
 
 Usage: tests/manifests/sites.py    Needs PyYAML, and kubectl or kustomize.
 The last line is the verdict: "sites: N passed, N failed".
 """
 
-import shutil
-import tempfile
-from pathlib import Path
+import re
 
-import yaml
-from application import workload
-from harness import ROOT
-from harness.commands import run
-from harness.manifests import KUSTOMIZE, init_container, objects_in, pod_of
+from application import GROUP_LABEL, folders_for, workload
+from harness.manifests import (
+    init_container,
+    kustomize,
+    layer,
+    pod_of,
+    render_install,
+    selects,
+    try_to_install,
+    try_to_kustomize,
+)
 from harness.pages import block
 from harness.report import check, run_tests, same, suite, tests_in
 
-SEVERAL_NODES = block("docs/EDGE.md", "replicas: 2")
+SEVERAL_NODES = block("docs/EDGE.md", "deploy/one-per-node")
 ONE_NODE = block("docs/EDGE.md", "deploy/snapshots/claim")
-SITES = {"several nodes": SEVERAL_NODES, "one node": ONE_NODE}
+SWITCHED_OFF = SEVERAL_NODES.replace("deploy/snapshots", "deploy/snapshots/node")
+SITES = {"several nodes": SEVERAL_NODES, "one node": ONE_NODE, "switched off": SWITCHED_OFF}
 
+HOSTNAME = "kubernetes.io/hostname"
 UNLIMITED_TOLERATIONS = [
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute"} for taint in ["not-ready", "unreachable"]
 ]
@@ -36,26 +42,38 @@ def shop(name="my-shop", metadata=None, **pod_fields):
     return deployment
 
 
-def render(kustomization, *documents, **overlay):
-    """In the README's three folders. Returns the objects by kind and name."""
-    with tempfile.TemporaryDirectory() as top:
-        shutil.copytree(ROOT / "deploy", Path(top, "gossip-sidecar/deploy"))
+def render(kustomization, *documents, namespace="shop", **overlay):
+    return render_install(kustomization, *documents, namespace=namespace, **overlay)
 
-        application = Path(top, "my-shop")
-        application.mkdir()
-        (application / "all.yaml").write_text(yaml.safe_dump_all(documents))
-        (application / "kustomization.yaml").write_text(yaml.safe_dump({"resources": ["all.yaml"], **overlay}))
 
-        install = Path(top, "my-shop-gossip")
-        install.mkdir()
-        (install / "kustomization.yaml").write_text(kustomization)
+def without_line(kustomization, start):
+    return "".join(line for line in kustomization.splitlines(keepends=True) if not line.startswith(start))
 
-        return {(it["kind"], it["metadata"]["name"]): it for it in objects_in(run(*KUSTOMIZE, install))}
+
+def check_refusal(text, done, words):
+    check(done.returncode != 0 and words in done.stderr, f"{text} fails the build", done.stderr)
 
 
 def render_pod_spec(kustomization, prefix="", **pod_fields):
     objects = render(kustomization, shop(**pod_fields), namePrefix=prefix)
     return pod_of(objects["Deployment", f"{prefix}my-shop"])["spec"]
+
+
+def test_the_kustomizations_are_short():
+    for site, kustomization in SITES.items():
+        check(len(kustomization.splitlines()) <= 12, f"{site}: the kustomization has at most 12 lines", kustomization)
+
+
+def test_only_the_visible_entry_sets_replicas():
+    for site, kustomization in SITES.items():
+        for own in [{}, {"replicas": 5}]:
+            deployment = shop()
+            deployment["spec"] |= own
+
+            found = render(without_line(kustomization, "replicas:"), deployment)["Deployment", "my-shop"]["spec"].get("replicas")
+            same(f"{site}: without the entry, {own} stays", found, own.get("replicas"))
+
+    same("with the entry, each of two nodes has a pod", render(SEVERAL_NODES, shop())["Deployment", "my-shop"]["spec"]["replicas"], 2)
 
 
 def test_unlimited_tolerations_precede_the_applications_own():
@@ -104,21 +122,113 @@ def test_a_prefix_needs_no_change_to_the_blocks():
     same("one node: the pod mounts the claim", (mounted, claims), (["prod-my-shop-gossip"], ["prod-my-shop-gossip"]))
 
 
+def constraints_of(kind, components, own=(), **overlay):
+    """The pods' spreading, and their workload."""
+    document = workload(kind)
+    pod_of(document)["spec"]["topologySpreadConstraints"] = list(own)
+
+    [found] = [it for it in kustomize(layer([document], **overlay), layer([], components)) if it["kind"] == kind]
+    return pod_of(found)["spec"]["topologySpreadConstraints"], found
+
+
 def test_the_applications_own_spreading_stays():
-    for key in ["topology.kubernetes.io/zone", "kubernetes.io/hostname"]:
-        own = {"maxSkew": 2, "topologyKey": key, "whenUnsatisfiable": "ScheduleAnyway", "labelSelector": {"matchLabels": {"app": "a"}}}
-        rules = render_pod_spec(SEVERAL_NODES, topologySpreadConstraints=[own])["topologySpreadConstraints"]
-        check(own in rules and len(rules) == 2, f"several nodes: a rule for {key} stays beside the page's", rules)
+    def rule(key, action):
+        return {"maxSkew": 2, "topologyKey": key, "whenUnsatisfiable": action, "labelSelector": {"matchLabels": {"app": "a"}}}
+
+    actions = {"spread": "ScheduleAnyway", "one-per-node": "DoNotSchedule"}
+    rules = [rule(key, action) for key in ["topology.kubernetes.io/zone", HOSTNAME] for action in actions.values()]
+
+    for component, action in actions.items():
+        others = [it for it in rules if it != rule(HOSTNAME, action)]
+        found, _ = constraints_of("Deployment", ["sidecar", component], others)
+        same(f"{component}: the other rules stay behind its own", found[1:], others)
+
+        # Kubernetes admits only one rule for a key and an action.
+        found, _ = constraints_of("Deployment", ["sidecar", component], rules)
+        [merged] = [it for it in found if it not in others]
+        same(f"{component}: a rule like its own is tightened", (merged["maxSkew"], merged["labelSelector"]["matchLabels"]["app"]), (1, "a"))
+
+
+def test_spread_counts_the_groups_pods():
+    for kind in ["Deployment", "StatefulSet"]:
+        [rule], found = constraints_of(kind, [*folders_for(kind, "sidecar"), "spread"], namePrefix="prod-")
+        same(f"a {kind} is spread by its deployed name", rule["labelSelector"], {"matchLabels": {GROUP_LABEL: "prod-shop"}})
+        check(selects(rule["labelSelector"], found), "which its pods have", found)
+        same("and no mark remains", set(rule), {"maxSkew", "topologyKey", "whenUnsatisfiable", "labelSelector", "matchLabelKeys"})
+
+
+def test_a_statefulset_does_not_count_the_pods_of_other_groups():
+    [rule], found = constraints_of("StatefulSet", ["statefulset/sidecar", "one-per-node"])
+    same("only pods with its label count", [pod_of(found)["metadata"]["labels"][it] for it in rule["matchLabelKeys"]], ["shop-gossip"])
+
+
+def test_the_components_fit_other_kinds_or_fail():
+    for kind, spreading in [("StatefulSet", ["one-per-node"]), ("DaemonSet", [])]:
+        sidecar, snapshots = folders_for(kind, "sidecar", "snapshots/node")
+        given = [workload(kind, namespace="shop")]
+
+        components = [sidecar, *spreading, "tolerate-outages", "fs-group", snapshots]
+        [pod] = [pod_of(it)["spec"] for it in kustomize(layer(given, components)) if it["kind"] == kind]
+        found = pod["tolerations"], pod["securityContext"], pod["volumes"][0]["persistentVolumeClaim"]
+        same(f"a {kind} takes {components}", found, (UNLIMITED_TOLERATIONS, {"fsGroup": SIDECAR_GID}, {"claimName": "shop-gossip-node"}))
+
+        done = try_to_kustomize(layer(given, [sidecar, *spreading, "snapshots/node"]))
+        check_refusal(f"a Deployment's snapshots/node on a {kind}", done, "gossip-snapshot")
+
+    for component in ["spread", "one-per-node"]:
+        done = try_to_kustomize(layer([workload("DaemonSet")], ["daemonset/sidecar", component]))
+        check_refusal(f"{component} on a DaemonSet", done, "a-daemonset-is-spread-already")
+
+
+def test_a_component_before_the_sidecar_fails():
+    for component in ["spread", "one-per-node", "tolerate-outages", "fs-group"]:
+        check_refusal(f"{component} before sidecar", try_to_kustomize(layer([workload()], [component, "sidecar"])), "nothing selected")
+
+
+def test_no_two_groups_share_a_folder():
+    [made] = re.findall(r"install -d .* (/\S+)", block("docs/EDGE.md", "install -d"))
+    volume_names = set()
+
+    # The last two would have one name if hyphens joined its parts.
+    groups = [("shop", "my-shop"), ("2024", "my-shop"), ("shop", "cart"), ("a-b", "c"), ("a", "b-c")]
+    for namespace, name in groups:
+        objects = render(without_line(SWITCHED_OFF, "replicas:"), shop(name), namespace=namespace)
+        [volume], [claim] = ([it for (kind, _), it in objects.items() if kind == f"PersistentVolume{end}"] for end in ["", "Claim"])
+        mounted = pod_of(objects["Deployment", name])["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"]
+
+        folder = made.replace("/shop/my-shop", f"/{namespace}/{name}")
+        same(f"{name} in {namespace} has the page's folder", volume["spec"]["local"]["path"], folder)
+        same("its claim names that volume", claim["spec"]["volumeName"], volume["metadata"]["name"])
+        same("which only that claim can get", [volume["spec"]["claimRef"], claim["metadata"]], [{"namespace": namespace, "name": mounted}] * 2)
+        volume_names.add(volume["metadata"]["name"])
+
+    same("each group has its own volume", len(volume_names), len(groups))
+
+
+def test_folders_need_a_namespace_and_a_pod_on_each_node():
+    check_refusal("snapshots/node without a namespace", try_to_install(SWITCHED_OFF, shop()), "needs-a-namespace")
+
+    zones = [{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}]
+    for instead, own in [("fs-group", []), ("spread", []), ("fs-group", zones)]:
+        done = try_to_install(SWITCHED_OFF.replace("one-per-node", instead), shop(topologySpreadConstraints=own), namespace="shop")
+        check_refusal(f"snapshots/node with {instead} and {own}", done, "needs-the-component-one-per-node")
+
+
+def test_folders_change_only_the_volume():
+    with_folders, without = (pod_of(render(it, shop())["Deployment", "my-shop"]) for it in [SWITCHED_OFF, SEVERAL_NODES])
+    del with_folders["spec"]["volumes"][0], without["spec"]["volumes"][0]
+    same("the sidecar keeps its user, and the pod everything else", with_folders, without)
 
 
 def test_each_of_several_workloads_keeps_its_own():
     own = {"tolerations": OWN_TOLERATIONS, "securityContext": {"fsGroup": 2000}}
     main = shop(metadata={"labels": {"gossip-sidecar/role": "main"}}, **own)
     member = shop("worker", {"labels": {"gossip-sidecar/role": "member"}})
-    database = shop("database")
+    database = shop("database", {"namespace": "shop"})
 
     for site, field, expected in [
         ("several nodes", "tolerations", [UNLIMITED_TOLERATIONS + OWN_TOLERATIONS, UNLIMITED_TOLERATIONS]),
+        ("switched off", "tolerations", [UNLIMITED_TOLERATIONS + OWN_TOLERATIONS, UNLIMITED_TOLERATIONS]),
         ("one node", "securityContext", [{"fsGroup": 2000}, {"fsGroup": SIDECAR_GID}]),
     ]:
         kustomization = SITES[site].replace("components:\n", "components:\n  - ../gossip-sidecar/deploy/only-labelled\n")
@@ -131,8 +241,7 @@ def test_each_of_several_workloads_keeps_its_own():
 
 def test_without_a_registry_the_image_has_the_archives_name():
     for site, kustomization in SITES.items():
-        kept_lines = [line for line in kustomization.splitlines(keepends=True) if not line.startswith("images:")]
-        image = init_container(render("".join(kept_lines), shop())["Deployment", "my-shop"])["image"]
+        image = init_container(render(without_line(kustomization, "images:"), shop())["Deployment", "my-shop"])["image"]
         same(f"{site}: without the line `images:`", image.partition(":")[0], "gossip-sidecar")
 
 

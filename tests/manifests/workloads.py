@@ -22,6 +22,7 @@ from harness.manifests import (
     settings_of,
     try_to_kustomize,
 )
+from harness.pages import block
 from harness.report import run_tests, same, suite, tests_in
 
 ROLE = "gossip-sidecar/role"
@@ -166,7 +167,7 @@ def test_blue_and_green_share_all_but_the_groups_workloads():
     for document, name in zip(given, names, strict=True):
         document["spec"]["selector"] = {"matchLabels": {"app": name}}
 
-    [[patch]] = documented_patches("my-shop-green")
+    [patch] = yaml.safe_load(block("deploy/README.md", "value: my-shop-green"))["patches"]
     patches = [yaml.safe_load(yaml.safe_dump(patch).replace("my-shop", name)) for name in names]
     base = layer([*given, *BYSTANDERS], [*INSTALL, "budget"])
     plain, green = render(base), render(base, layer(patches=patches))

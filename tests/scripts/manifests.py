@@ -321,8 +321,8 @@ if merged:
     def encrypted(mode=""):
         """The example with a key, as deploy/encryption and docs/ENCRYPTION.md say."""
         with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
-            lines = "resources: [../example]\ncomponents: [../encryption]\n"
-            [patch] = re.findall(r"^```yaml\n(patches:.*?)```", encryption, re.DOTALL | re.MULTILINE)
+            lines = "resources: [../example]\ncomponents: [../encryption]\npatches:\n"
+            [patch] = re.findall(r"^```yaml\n(  - target:.*?)```", encryption, re.DOTALL | re.MULTILINE)
             Path(folder, "kustomization.yaml").write_text(lines + (patch.replace("accept", mode) if mode else ""))
             return kustomize(folder)
 
@@ -345,12 +345,13 @@ if merged:
             same(f"{name}: the rest is there", "SERVICE_DNS_NAME" in found, True)
 
 # `check` reports a limit that is too low, so a setting that the manual suggests has to come with its memory.
-for block in re.findall(r"^```yaml\n(patches:.*?)^```", (ROOT / "docs/KUBERNETES.md").read_text(), re.DOTALL | re.MULTILINE):
-    # overlays.py checks the patch for another domain.
-    if "env:" in block and "READY_DNS_NAME" not in block:
-        with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
-            Path(folder, "kustomization.yaml").write_text(f"resources: [../example]\ncomponents: [../encryption]\n{block}")
-            group_of(kustomize(folder)[0], "the manual's patch of " + re.search(r"name: ([A-Z_]+)", block)[1])
+# Each limit covers snapshots and the patches further down the page.
+pasted = "resources: [../example]\ncomponents: [../encryption, ../snapshots]\npatches:\n"
+for block in reversed(re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "docs/KUBERNETES.md").read_text(), re.DOTALL | re.MULTILINE)):
+    pasted += block
+    with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
+        Path(folder, "kustomization.yaml").write_text(pasted)
+        group_of(kustomize(folder)[0], "the manual's patch of " + re.search(r"name: ([A-Z_]+)", block)[1])
 
 # Version 0.1 told users to add this setting in their overlays.
 with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:

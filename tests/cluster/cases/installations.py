@@ -123,13 +123,10 @@ def two_variants_share_a_map_and_can_be_drained(group):
 
 def write_blue_and_green(group):
     """Puts an overlay for each colour around the group's kustomization."""
-    [resources] = re.findall(r"^`(resources: .*)`:$", (ROOT / "deploy/README.md").read_text(), re.MULTILINE)
-
     for colour in ["blue", "green"]:
         overlay = group.folder.parent / colour
         overlay.mkdir()
-        patches = block("deploy/README.md", "value: my-shop-green").replace("green", colour)
-        (overlay / "kustomization.yaml").write_text(f"{resources}\n{patches}")
+        (overlay / "kustomization.yaml").write_text(block("deploy/README.md", "value: my-shop-green").replace("green", colour))
 
 
 def service_uids(group):
@@ -174,7 +171,7 @@ def a_second_deployment_joins_the_group(group):
         label_pods(deployment, "worker")
 
     group.edit(become_worker)
-    group.customize(**yaml_block("deploy/README.md", "gossip-sidecar/service: my-shop-gossip"))
+    group.customize(patches=yaml_block("deploy/README.md", "gossip-sidecar/service: my-shop-gossip"))
     group.workload = "deployment/worker"
     group.apply()
 

@@ -9,7 +9,6 @@ from pathlib import Path
 
 import logs
 from case import case
-from harness.pages import block
 from project import yaml_block
 from waits import until
 
@@ -115,10 +114,8 @@ def many_keys_as_files(group):
 
 @case("mirror-reload", ci=True, nodes=1)
 def a_put_reloads_programs_in_another_pod(group):
-    """With the manual's patch for a signal, and the argument of its patch for a URL."""
-    [patch] = yaml_block("deploy/README.md", "--reload-process")["patches"]
-    [url] = re.findall(r'"--reload-url=.*?"', block("deploy/README.md", "--reload-url"))
-    patch["patch"] = patch["patch"].replace('"--reload-process', f'{url}, "--reload-process')
+    """With the manual's patches for a signal and for a URL."""
+    patches = [*yaml_block("deploy/README.md", "--reload-process"), *yaml_block("deploy/README.md", "--reload-url")]
 
     def add_programs(deployment, pod):
         deployment["spec"]["replicas"] = 2
@@ -131,7 +128,7 @@ def a_put_reloads_programs_in_another_pod(group):
 
     add_mirror(group)
     group.edit(add_programs)
-    group.customize(patches=[*group.read("kustomization.yaml").get("patches", []), patch])
+    group.customize(patches=[*group.read("kustomization.yaml").get("patches", []), *patches])
     group.install()
 
     writer, reader = group.pods()

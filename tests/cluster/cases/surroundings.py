@@ -24,7 +24,7 @@ PROMETHEUS_PORT = 9090
 
 def patch_sidecar(group, **fields):
     """Patches the sidecar's container in the way that the manual shows."""
-    [patch] = yaml_block("docs/KUBERNETES.md", "MAX_STORE_BYTES")["patches"]
+    patch = yaml_block("docs/KUBERNETES.md", "MAX_STORE_BYTES")[0]
     body = yaml.safe_load(patch["patch"])
     body["spec"]["template"]["spec"]["initContainers"] = [{"name": "gossip-sidecar", **fields}]
     group.customize(patches=[patch | {"patch": yaml.safe_dump(body)}])
@@ -110,7 +110,7 @@ def inject_mock_mesh(group, annotations):
 
 def add_mesh_component(group):
     create_key(group)
-    group.customize(**yaml_block("deploy/README.md", "deploy/mesh"))
+    group.customize(components=[f"../gossip-sidecar/deploy/{it}" for it in ["sidecar", "mesh"]])
 
 
 @case("mesh-istio", ISTIO, ci=True)
@@ -118,7 +118,7 @@ def add_mesh_component(group):
 def a_roll_out_in_a_mesh(group, annotations):
     add_mesh_component(group)
     if annotations == ISTIO:
-        group.customize(**yaml_block("deploy/README.md", "livenessProbe: null"))
+        group.customize(patches=yaml_block("deploy/README.md", "livenessProbe: null"))
     inject_mock_mesh(group, annotations)
     group.install()
 
@@ -143,7 +143,7 @@ def istio_and_an_init_container_that_takes_its_time(group):
     group.check(any(f":{ISTIO_PROBE_PORT}/" in it for it in failures), "without the cure the probe of the proxy restarts it", failures)
 
     group.kubectl("delete", group.workload, "--cascade=foreground")
-    group.customize(**yaml_block("deploy/README.md", "livenessProbe: null"))
+    group.customize(patches=yaml_block("deploy/README.md", "livenessProbe: null"))
     inject_mock_mesh(group, ISTIO)
     group.kubectl("apply", "-k", ".")
 
@@ -287,7 +287,7 @@ def a_name_with_a_dot(group):
     refusal = group.try_kubectl("apply", "-k", ".", "--dry-run=server").stderr
     group.check("a DNS-1035 label must consist of" in refusal, "without the cure the Service is refused", refusal)
 
-    group.customize(**yaml_block("deploy/README.md", "my-shop-v2-gossip"))
+    group.customize(patches=yaml_block("deploy/README.md", "my-shop-v2-gossip"))
     group.install()
     group.check_health("with the cure")
 
@@ -306,7 +306,7 @@ def an_overlay_that_empties_metrics_bind(group):
 def the_manuals_patch_on_a_statefulset(group):
     group.edit(lambda deployment, _: deployment.update(kind="StatefulSet"))
     group.workload = "statefulset/my-shop"
-    group.customize(components=["../gossip-sidecar/deploy/statefulset"], **yaml_block("docs/KUBERNETES.md", "DEFAULTS_DIR"))
+    group.customize(components=["../gossip-sidecar/deploy/statefulset"], patches=yaml_block("docs/KUBERNETES.md", "DEFAULTS_DIR"))
     group.kubectl("create", "configmap", "my-shop-flags", "--from-literal=new-shop=off")
     group.install()
 
