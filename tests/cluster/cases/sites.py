@@ -47,7 +47,7 @@ def write_pages_kustomization(group):
     if node_count == 1:
         text = block("docs/EDGE.md", "deploy/snapshots/claim")
     else:
-        text = block("docs/EDGE.md", "replicas: 2").replace("replicas: 2", f"replicas: {node_count}")
+        text = block("docs/EDGE.md", "deploy/one-per-node").replace("count: 2", f"count: {node_count}")
 
     (group.folder / "kustomization.yaml").write_text(text)
 
@@ -62,6 +62,38 @@ def install_site(group):
     write_pages_kustomization(group)
     group.install()
     group.await_listing()
+
+
+def pages_folder(group):
+    return f"/var/lib/gossip-sidecar/{group.namespace}/my-shop"
+
+
+def has_folders(group):
+    return "deploy/snapshots/node" in (group.folder / "kustomization.yaml").read_text()
+
+
+def make_folder(group, node):
+    command = block("docs/EDGE.md", "install -d").replace("/var/lib/gossip-sidecar/shop/my-shop", pages_folder(group))
+    node.run("sh", "-c", command.removeprefix("sudo "))
+
+
+def move_to_folders(group):
+    """Follows "A site that is switched off" while the site runs, under the Pod Security Standard that Talos enforces."""
+    group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=baseline")
+    for node in group.rack.nodes:
+        make_folder(group, node)
+
+    group.write("../my-shop/kustomization.yaml", group.read("../my-shop/kustomization.yaml") | {"namespace": group.namespace})
+    kustomization = group.folder / "kustomization.yaml"
+    kustomization.write_text(kustomization.read_text().replace("deploy/snapshots", "deploy/snapshots/node"))
+
+    old_names = pod_names(group)
+    group.apply()
+    check_survival(group, "the move to folders")
+    check_pods_are_new(group, "the move to folders", old_names)
+
+    owners = [node.run("stat", "--format=%u", f"{pages_folder(group)}/map").strip() for node in group.rack.nodes]
+    group.check(set(owners) == {"65532"}, "each node has a snapshot that belongs to user 65532", owners)
 
 
 # --- what a fault leaves ---
@@ -201,29 +233,94 @@ def survive_long_power_cut(group):
     check_pods(group, "a long power cut", old_names)
 
 
-def shut_down_all_nodes_and_boot(group):
-    old_names, old_writers = pod_names(group), writers(group)
-    side_by_side(lambda node: node.logind.announce_shutdown(), group.rack.nodes)
+def shut_down(group, nodes):
+    names = {pod["metadata"]["name"] for node in nodes for pod in group.pods_on(node)}
+    side_by_side(lambda node: node.logind.announce_shutdown(), nodes)
 
     # If the power went before the kubelet's report, the pod would start again as after a power cut.
-    until("the kubelets to report the pods' end", lambda: old_names.isdisjoint(running_pod_names(group)))
-    group.rack.power_off()
+    until("the kubelets to report the pods' end", lambda: names.isdisjoint(running_pod_names(group)))
+    for node in nodes:
+        node.power_off()
 
-    stopped = {name for name in old_names if any("SIGTERM" in line for line in logs.lines(group.namespace, name))}
-    group.check(stopped == old_names, "an orderly shutdown: each sidecar got SIGTERM", stopped)
+    stopped = {name for name in names if any("SIGTERM" in line for line in logs.lines(group.namespace, name))}
+    group.check(len(stopped) == len(nodes), f"an orderly shutdown of {len(nodes)} nodes: each sidecar got SIGTERM", stopped)
 
-    boot(group, old_writers)
 
-    # Ended pods may stay listed, and would be mistaken for members of the group.
+def delete_ended_pods(group):
+    """They may stay listed, and would be mistaken for members of the group."""
     for phase in ENDED_PHASES:
         group.kubectl("delete", "pods", f"--field-selector=status.phase={phase}")
 
+
+def shut_down_all_nodes_and_boot(group):
+    old_names, old_writers = pod_names(group), writers(group)
+    shut_down(group, group.rack.nodes)
+    group.rack.power_off()
+
+    boot(group, old_writers)
+    delete_ended_pods(group)
     await_pod_on_each_node(group)
     check_pods_are_new(group, "an orderly shutdown", old_names)
 
 
+def boot_node(group, node):
+    old_writers = writers(group)
+    node.power_on()
+    node.await_ready()
+    await_new_writers(group, old_writers, 1)
+
+    delete_ended_pods(group)
+    until(f"a ready pod on {node.name}", lambda: list(map(is_ready, group.pods_on(node))) == [True])
+
+
+def markers_on(group, node):
+    [pod] = group.pods_on(node)
+    return {key: value for key, value in group.map_of(pod).items() if key.startswith("marker/")}
+
+
+def survive_shutdown_in_turn(group, boot_order):
+    """The markers change after the first node has gone off, and the writers go on until their own node does."""
+    first, *others = group.rack.nodes
+    when = f"a shutdown in turn, booted in the order {[node.name for node in boot_order]}"
+    old = {"marker/changed": "old", "marker/deleted": "old"}
+    new = {"marker/changed": "new", "marker/added": "new"}
+
+    group.await_listing()
+    group.sidecar("del", "marker/added", "--replicas", "ready")
+    for key, value in old.items():
+        group.sidecar("put", key, value, "--replicas", "ready")
+
+    old_names = pod_names(group)
+    shut_down(group, [first])
+    delete_ended_pods(group)
+
+    [pod] = group.pods_on(others[-1])
+    group.sidecar("del", "marker/deleted", pod=pod)
+    for key, value in new.items():
+        group.sidecar("put", key, value, pod=pod)
+
+    for node in others:
+        shut_down(group, [node])
+
+    boot_node(group, boot_order[0])
+    age, expected = ("old", old) if boot_order[0] is first else ("new", new)
+    found = markers_on(group, boot_order[0])
+    group.check(found == expected, f"{when}: the node that is back alone serves the {age} values", found)
+
+    for node in boot_order[1:]:
+        boot_node(group, node)
+
+    check_survival(group, when)
+    check_pods_are_new(group, when, old_names)
+    found = [markers_on(group, node) for node in group.rack.nodes]
+    group.check(all(it == new for it in found), f"{when}: all nodes have the new values, and no deleted key", found)
+
+
 def replace_node(group, dead_node):
-    group.rack.add_node()
+    node = group.rack.add_node()
+    if has_folders(group):
+        make_folder(group, node)
+
     group.rack.delete_node(dead_node)
     until("the dead node's pod to be removed", lambda: not group.pods_on(dead_node))
 
@@ -301,11 +398,7 @@ def a_site_of_one_node(group):
     survive_death_of_only_node_on_network_volume(group)
 
 
-@case("site-of-two", dns_cache=True, nodes=2)
-@case("site-of-three", dns_cache=True, nodes=3)
-def a_site_of_several_nodes(group):
-    install_site(group)
-
+def survive_all_but_a_shutdown(group):
     survive_rolling_update(group)
     survive_sidecar_crash(group)
     survive_drain_of_each_node(group)
@@ -313,9 +406,37 @@ def a_site_of_several_nodes(group):
     survive_long_power_cut(group)
     survive_death_of_one_among_several_nodes(group)
 
+
+@case("site-of-two", dns_cache=True, nodes=2)
+@case("site-of-three", dns_cache=True, nodes=3)
+def a_site_of_several_nodes(group):
+    install_site(group)
+    survive_all_but_a_shutdown(group)
+
     old_writers = writers(group)
     shut_down_all_nodes_and_boot(group)
     check_new_map(group, old_writers)
+
+
+@case("site-folders-of-two", dns_cache=True, nodes=2)
+@case("site-folders-of-three", dns_cache=True, nodes=3)
+def a_site_with_folders(group):
+    install_site(group)
+    move_to_folders(group)
+    survive_all_but_a_shutdown(group)
+
+
+@case("site-night-of-two", dns_cache=True, nodes=2)
+@case("site-night-of-three", dns_cache=True, nodes=3)
+def a_site_is_switched_off_every_night(group):
+    install_site(group)
+    move_to_folders(group)
+
+    shut_down_all_nodes_and_boot(group)
+    check_survival(group, "an orderly shutdown of all nodes at once")
+
+    survive_shutdown_in_turn(group, group.rack.nodes)
+    survive_shutdown_in_turn(group, group.rack.nodes[::-1])
 
 
 # --- the recipe for log-ins ---
