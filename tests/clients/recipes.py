@@ -146,7 +146,7 @@ def check_proxy_variables(group):
     def page(**variables):
         return run(sys.executable, "-Bc", "import shop; print(shop.page(), end='')", env=site | variables, cwd=group.folder)
 
-    advised = site["NO_PROXY"] + "," + re.search(r"add `(\S+)` to `NO_PROXY`", PAGE)[1]
+    advised = site["NO_PROXY"] + "," + re.search(r"[Aa]dd `(\S+)` to `NO_PROXY`", (ROOT / "docs/PROBLEMS.md").read_text())[1]
     same("proxy: HTTP_PROXY turns the flag off", page(), "old shop")
     same("proxy: the page's advice turns it on", page(NO_PROXY=advised), "new shop")
     same("proxy: no_proxy overrules NO_PROXY", page(NO_PROXY=advised, no_proxy=".svc"), "old shop")
