@@ -178,6 +178,7 @@ fn the_version_is_the_same_everywhere() {
 
     for file in [
         "k8s-deploy.yaml",
+        "deploy/backup/backup.yaml",
         "deploy/component/core/sidecar.yaml",
         "deploy/encryption/job.yaml",
         "deploy/example/kustomization.yaml",

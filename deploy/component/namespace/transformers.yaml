@@ -9,7 +9,7 @@
 apiVersion: builtin
 kind: PatchTransformer
 metadata: {name: add-namespace}
-target: {kind: Service|PodDisruptionBudget|NetworkPolicy|PersistentVolumeClaim, annotationSelector: gossip-sidecar/place}
+target: {kind: Service|PodDisruptionBudget|NetworkPolicy|PersistentVolumeClaim|CronJob, annotationSelector: gossip-sidecar/place}
 patch: |-
   - {op: add, path: /metadata/namespace, value: "0"}
 ---

@@ -1,0 +1,79 @@
+# Exports the map to a persistent volume every day, and keeps the newest 14 files. In the install's kustomization.yaml:
+#
+#   components:
+#     - ../gossip-sidecar/deploy/sidecar
+#     - ../gossip-sidecar/deploy/backup
+#
+# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+#
+# For a Deployment `shop`, this component adds the CronJob shop-backup, and a claim of that name and of the default storage class.
+# docs/OPERATIONS.md shows how to start the first backup, and how to restore one. A workload that joins from another kustomization
+# needs no backup of its own.
+#
+# The CronJob's pod takes the workload's pull secrets, service account, tolerations and choice of nodes. But the patches of the install's
+# folder run later, so repeat those for the CronJob. Take the lines that you need from these patches:
+#
+#   - target: {kind: PersistentVolumeClaim, labelSelector: gossip-sidecar/backup-of}    # for a map of more than 50 MiB
+#     patch: "{kind: any, metadata: {name: any}, spec: {resources: {requests: {storage: 5Gi}}}}"
+#   - target: {kind: CronJob, labelSelector: gossip-sidecar/backup-of}
+#     patch: |
+#       kind: CronJob
+#       metadata: {name: any}
+#       spec:
+#         schedule: "17 */6 * * *"
+#         jobTemplate:
+#           spec:
+#             template:
+#               spec:
+#                 imagePullSecrets: [{name: my-registry}]
+#                 securityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}    # only on OpenShift
+#                 containers:
+#                   - name: keep
+#                     image: rclone/rclone    # any image with a shell and the usual tools
+#                     envFrom: [{secretRef: {name: my-bucket}}]
+#                     env:
+#                       - {name: KEEP, value: "56"}
+#                       - {name: UPLOAD, value: 'rclone copy "$FILE" bucket:backups'}
+apiVersion: kustomize.config.k8s.io/v1alpha1
+kind: Component
+resources:
+  - backup.yaml
+components:
+  - naming
+patches:
+  # Kubernetes allows 52 characters for a CronJob's name. The test always fails, and kustomize prints its path.
+  - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, name: ".{53,}"}
+    patch: |-
+      - {op: test, path: /the-component-backup-needs-a-workload-whose-name-has-at-most-45-characters, value: true}
+
+  # Each field below is copied only if the workload's pod has it. A selector can tell that only of labels, so the spec of that pod
+  # stands in for the CronJob's labels.
+  - target: &cronjob {kind: CronJob, annotationSelector: gossip-sidecar/place}
+    patch: |-
+      - {op: move, from: /metadata/labels, path: /ownLabels}
+      - {op: move, from: /mainPod, path: /metadata/labels}
+  - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: imagePullSecrets}
+    patch: |-
+      - {op: copy, from: /metadata/labels/imagePullSecrets, path: /spec/jobTemplate/spec/template/spec/imagePullSecrets}
+  - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: serviceAccountName}
+    patch: |-
+      - {op: copy, from: /metadata/labels/serviceAccountName, path: /spec/jobTemplate/spec/template/spec/serviceAccountName}
+  - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: nodeSelector}
+    patch: |-
+      - {op: copy, from: /metadata/labels/nodeSelector, path: /spec/jobTemplate/spec/template/spec/nodeSelector}
+  - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: tolerations}
+    patch: |-
+      - {op: copy, from: /metadata/labels/tolerations, path: /spec/jobTemplate/spec/template/spec/tolerations}
+  # Rules about other pods could leave no node for the backup. Adding a field first lets its removal always succeed.
+  - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: "affinity,affinity!=null"}
+    patch: |-
+      - {op: add, path: /metadata/labels/affinity/podAntiAffinity, value: {}}
+      - {op: remove, path: /metadata/labels/affinity/podAntiAffinity}
+      - {op: add, path: /metadata/labels/affinity/podAffinity, value: {}}
+      - {op: remove, path: /metadata/labels/affinity/podAffinity}
+      - {op: copy, from: /metadata/labels/affinity, path: /spec/jobTemplate/spec/template/spec/affinity}
+  - target: *cronjob
+    patch: |-
+      - {op: move, from: /ownLabels, path: /metadata/labels}
+transformers:
+  - ../component/namespace
