@@ -24,6 +24,8 @@ kubectl() {
     local arguments=("$@") previous=
     while [ $# -gt 0 ] && [ "$1" != -- ]; do
         case "$previous $1" in
+        '-l job-name='*) ;;
+        *=cronjob/*) rendered "name: ${1#*/}" ;;
         '-l '*) rendered "${1/=/: }" ;;
         '-c '* | *' deployment/'*) rendered "name: ${1#*/}" ;;
         'generic '* | 'secret '*-*) rendered "secretName: $1" ;;
@@ -36,13 +38,15 @@ kubectl() {
     'exec '*' --context offline '*) command kubectl "${arguments[@]}" ;;
     'exec '*' -- /gossip-sidecar check --service '*) rendered "name: $5" && "$binary" check --service "$net.1:8081" ;;
     'exec '*' -- /gossip-sidecar '*) CLIENT_BIND=$net.1 CLIENT_PORT=8081 "$binary" "${@:3}" ;;
+    # tests/docs/backup.sh runs the reader's commands. Here it only has to give the next command its input.
+    'exec my-shop-backup-reader '*) "$binary" export --server "$net.1:8081" ;;
     'exec '*) false ;;
     'create secret '*) command kubectl "${arguments[@]}" --dry-run=client -o yaml | tee secret.yaml ;;
     'get secret '*) command kubectl label --local -f secret.yaml read=yes "${arguments[@]:3}" ;;
     'kustomize '*) cat "$scratch/rendered.yaml" ;;
     'get pods '*) echo deployment/my-shop ;;
     'config get-contexts '*) command kubectl "${arguments[@]}" ;;
-    'apply -f -') grep -c '^kind: ' ;;
+    'apply -f -' | 'replace --force -f -') grep -c '^kind: ' ;;
     esac
 }
 
@@ -113,6 +117,10 @@ check $? "the results are valid"
 
 # The commands of a blue-green change name the Deployment that its overlay renders.
 grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.yaml"
+
+# The commands for backups name what that component adds, and read a file of the clone.
+echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/backup]' | render | grep backup >>"$scratch/rendered.yaml"
+ln -s ../gossip-sidecar .
 
 # The README also names the Deployment of k8s-deploy.yaml.
 grep '^  name: ' "$root/k8s-deploy.yaml" >>"$scratch/rendered.yaml"

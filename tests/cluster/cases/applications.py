@@ -13,7 +13,6 @@ from cases.surroundings import end_job_with_groups_label
 from group import addresses, parse_export
 from harness import ROOT
 from harness.pages import block
-from project import yaml_block
 from waits import until
 
 REPLICAS = {"my-shop": 2, "my-worker": 1}
@@ -130,39 +129,6 @@ def run_on_schedule(group, job):
 
     group.create(job | {"kind": "CronJob", "spec": spec | {"suspend": True}})
     group.await_jobs()
-
-
-@case("application-backup", dns_cache=True)
-def the_scheduled_backup_and_its_restore(group):
-    database = prepare(group)
-    install(group)
-
-    volume = group.folder / "backup"
-    group.shell("mkdir backup; chown 65532 backup")
-
-    job, pod, program = supplied_job(group)
-    pod["volumes"].append({"name": "backup", "hostPath": {"path": str(volume), "type": "Directory"}})
-    del program["args"]
-    program.update(yaml_block("docs/OPERATIONS.md", "my-backup"))
-
-    acknowledged = writes.acknowledged(group.namespace)
-    run_on_schedule(group, job)
-
-    [file] = volume.iterdir()
-    missing = acknowledged.items() - parse_export(file.read_text()).items()
-    group.check(not missing, f"the CronJob's file has all {len(acknowledged)} writes", sorted(missing)[:5])
-
-    group.sidecar("del", "landmark")
-    until("the deletion to spread", lambda: not any("landmark" in group.map_of(it) for it in group.pods()))
-
-    [restore] = re.findall(r"`(/gossip-sidecar import .*FILE)`", (ROOT / "docs/OPERATIONS.md").read_text())
-    program["command"][-1] = restore.replace("FILE", file.name)
-    group.create(job)
-    group.await_jobs()
-
-    until("the deleted key to return", lambda: not group.failures_of("get", "landmark"))
-    group.check_health("the backup is restored")
-    check_database(group, database)
 
 
 def check_shared_budget(group):
