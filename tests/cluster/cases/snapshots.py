@@ -112,7 +112,7 @@ def provide_network_volume(group):
     offer_folder(group, Path("/var/lib/cluster/volumes", f"{group.namespace}-network"), group.rack.labels)
 
 
-def offer_folder(group, folder, node_labels):
+def offer_folder(group, folder, node_labels, claim="my-shop-gossip"):
     group.rack.nodes[0].run("mkdir", "--parents", "--mode=755", folder)
 
     on_the_nodes = [{"key": name, "operator": "In", "values": [value]} for name, value in node_labels.items()]
@@ -121,7 +121,7 @@ def offer_folder(group, folder, node_labels):
         "accessModes": ["ReadWriteOnce"],
         "local": {"path": str(folder)},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": on_the_nodes}]}},
-        "claimRef": {"namespace": group.namespace, "name": "my-shop-gossip"},
+        "claimRef": {"namespace": group.namespace, "name": claim},
     }
     group.write("volume.yaml", {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": folder.name}, "spec": spec})
     group.kubectl("apply", "-f", "volume.yaml")

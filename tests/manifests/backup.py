@@ -1,0 +1,238 @@
+"""The component deploy/backup finds its group by itself, and leaves everything else alone.
+
+Usage: tests/manifests/backup.py    Needs PyYAML, kubernetes-validate, and kubectl or kustomize.
+The last line is the verdict: "backup: N passed, N failed".
+"""
+
+import re
+import textwrap
+
+import kubernetes_validate
+import yaml
+from application import (
+    COMPONENT_FOR,
+    GROUP_LABEL,
+    documented_patches,
+    folders_for,
+    workload,
+)
+from harness import ROOT
+from harness.manifests import (
+    init_container,
+    kustomize,
+    layer,
+    objects_in,
+    pod_of,
+    selects,
+    settings_of,
+    try_to_kustomize,
+)
+from harness.report import check, run_tests, same, suite, tests_in
+
+FOLDER = ROOT / "deploy/backup"
+INSTALL = ["sidecar", "backup"]
+IMAGES = [{"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar", "newTag": "9"}]
+BACKUP_LABEL = "gossip-sidecar/backup-of"
+OLDEST_KUBERNETES = "1.29"
+
+
+def shop(**pod_fields):
+    deployment = workload(name="my-shop")
+    deployment["spec"]["selector"] = {"matchLabels": {"app": "my-shop"}}
+    pod_of(deployment)["spec"].update(pod_fields)
+    return deployment
+
+
+def is_of_backup(document):
+    return BACKUP_LABEL in document["metadata"].get("labels", {})
+
+
+def backup_in(objects):
+    """The claim and the CronJob."""
+    by_kind = {it["kind"]: it for it in objects if is_of_backup(it)}
+    return by_kind["PersistentVolumeClaim"], by_kind["CronJob"]
+
+
+def job_in(objects):
+    return backup_in(objects)[1]["spec"]["jobTemplate"]
+
+
+def volume_of(owner, name):
+    [found] = [it for it in pod_of(owner)["spec"]["volumes"] if it["name"] == name]
+    return found
+
+
+def check_fits_group(text, objects):
+    claim, cronjob = backup_in(objects)
+    job = job_in(objects)
+    main = next(it for it in objects if it["kind"] in COMPONENT_FOR and it["metadata"]["name"].endswith("my-shop"))
+    [service] = [it for it in objects if it["kind"] == "Service" and GROUP_LABEL in it["metadata"]["labels"]]
+
+    found = {
+        "names": [it["metadata"]["name"] for it in [claim, cronjob]],
+        "namespaces": [it["metadata"].get("namespace") for it in [claim, cronjob]],
+        "claim": volume_of(job, "backup")["persistentVolumeClaim"]["claimName"],
+        "key": volume_of(job, "gossip-key"),
+        "images": [it["image"] for it in pod_of(job)["spec"]["initContainers"]],
+        "settings": [settings_of(job)[it] for it in ["CLUSTER", "PEER_PORT", "SERVICE_DNS_NAME"]],
+    }
+    expected = {
+        "names": [main["metadata"]["name"] + "-backup"] * 2,
+        "namespaces": [main["metadata"].get("namespace")] * 2,
+        "claim": claim["metadata"]["name"],
+        "key": volume_of(main, "gossip-key"),
+        "images": [init_container(main)["image"]] * 2,
+        "settings": [settings_of(main)["CLUSTER"], settings_of(main)["PEER_PORT"], service["metadata"]["name"]],
+    }
+    same(f"{text}: the backup fits the group", found, expected)
+
+
+def check_refused(text, words, *layers):
+    done = try_to_kustomize(*layers)
+    check(done.returncode != 0 and words in done.stderr, f"{text} fails the build", done.stderr)
+
+
+def test_each_kind_gets_a_backup_and_stays_as_it_was():
+    for kind in COMPONENT_FOR:
+        for metadata in [{}, {"namespace": "2024"}]:
+            application = [workload(kind, "my-shop", **metadata)]
+            found = kustomize(layer(application, folders_for(kind, *INSTALL), images=IMAGES))
+            check_fits_group(f"a {kind} with {metadata}", found)
+
+            without = kustomize(layer(application, folders_for(kind, "sidecar"), images=IMAGES))
+            same("and all other objects are unchanged", [it for it in found if not is_of_backup(it)], without)
+
+
+def test_the_backup_follows_what_any_layer_changes():
+    port = workload()
+    port["spec"]["template"] = {"spec": {"initContainers": [{"name": "gossip-sidecar", "env": [{"name": "PEER_PORT", "value": "7000"}]}]}}
+    changes = {
+        "a prefix and a namespace": {"namePrefix": "prod-", "namespace": "prod"},
+        "an image": {"images": IMAGES},
+        "a generated key": {"secretGenerator": [{"name": "my-shop-gossip", "literals": ["gossip.keys=a"]}]},
+        "other names for the Services": {"patches": documented_patches("my-shop-v2-gossip")[0]},
+    }
+    for text, fields in changes.items():
+        check_fits_group(f"{text} in the install", kustomize(layer([shop()], INSTALL, **fields)))
+        check_fits_group(f"{text} before the backup", kustomize(layer([shop()], ["sidecar"], **fields), layer([], ["backup"])))
+
+    check_fits_group("a prefix in the base", kustomize(layer([shop()], namePrefix="prod-", namespace="prod"), layer([], INSTALL)))
+    check_fits_group("a prefix around the install", kustomize(layer([shop()], INSTALL), layer(namePrefix="prod-", namespace="prod")))
+
+    patches = [{"target": {"kind": "Deployment"}, "patch": yaml.safe_dump(port)}]
+    found = kustomize(layer([shop()], ["sidecar"], patches=patches), layer([], ["backup"]))
+    same("the backup takes a base's peer port", settings_of(job_in(found))["PEER_PORT"], "7000")
+
+
+def test_the_order_of_the_components_does_not_matter():
+    others = ["allow-peers", "budget", "await-replacement", "mesh", "mirror", "snapshots/claim", "one-per-node", "fs-group"]
+    first = kustomize(layer([shop()], ["sidecar", "backup", *others]))
+    last = kustomize(layer([shop()], ["sidecar", *others, "backup"]))
+    same("before or after the other components, all objects are the same", first, last)
+    same("and the backup is as without them", backup_in(first), backup_in(kustomize(layer([shop()], INSTALL))))
+
+    job = job_in(first)
+    [policy] = [it["spec"] for it in first if it["kind"] == "NetworkPolicy"]
+    check(any(selects(it["podSelector"], job) for it in policy["ingress"][0]["from"]), "allow-peers admits the backup's pod", policy)
+
+    selectors = [{"matchLabels": it["spec"]["selector"]} for it in first if it["kind"] == "Service"]
+    selectors += [it["spec"]["selector"] for it in first if it["kind"] == "PodDisruptionBudget"]
+    same("neither Service nor the budget selects that pod", [selects(it, job) for it in selectors], [False] * 3)
+
+
+def test_only_the_main_workload_of_several_counts():
+    main = workload(name="my-shop", namespace="prod", labels={"gossip-sidecar/role": "main"})
+    member = workload(name="worker", namespace="prod", labels={"gossip-sidecar/role": "member"})
+    pod_of(member)["spec"]["nodeSelector"] = {"pool": "workers"}
+    own_cronjob = {"apiVersion": "batch/v1", "kind": "CronJob", "metadata": {"name": "report"}, "spec": {"schedule": "@daily"}}
+    bystanders = [workload(name="cache"), workload("StatefulSet", "database"), own_cronjob]
+
+    found = kustomize(layer([member, main, *bystanders], ["only-labelled", *INSTALL]))
+    check_fits_group("several workloads", found)
+    check("nodeSelector" not in pod_of(job_in(found))["spec"], "the backup takes nothing from a member", job_in(found))
+    same("the bystanders are unchanged", [it for it in bystanders if it not in found], [])
+
+
+def test_the_pod_pulls_and_runs_where_the_workload_does():
+    terms = [{"matchExpressions": [{"key": "kubernetes.io/arch", "operator": "In", "values": ["arm64"]}]}]
+    on_arm = {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}}
+    apart = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": "kubernetes.io/hostname"}]}}
+    taken = {
+        "imagePullSecrets": [{"name": "registry"}],
+        "serviceAccountName": "shop",
+        "nodeSelector": {"pool": "1"},
+        "tolerations": [{"key": "dedicated", "operator": "Exists"}],
+    }
+    plain = pod_of(job_in(kustomize(layer([shop()], INSTALL))))["spec"]
+
+    for own, added in [
+        (taken, taken),
+        ({"affinity": on_arm | apart}, {"affinity": on_arm}),
+        ({"affinity": apart}, {"affinity": {}}),
+        ({"affinity": None, "hostNetwork": True, "securityContext": {"runAsUser": 0}}, {}),
+    ]:
+        found = pod_of(job_in(kustomize(layer([shop(**own)], INSTALL))))["spec"]
+        same(f"of {list(own)}, the pod takes {list(added)}", found, plain | added)
+
+
+def test_mistakes_fail_the_build():
+    for components in [["backup"], ["component", "ready", "backup"], ["backup", "sidecar"]]:
+        check_refused(f"the list {components}", "needs-the-groups-key", layer([shop()], components))
+
+    queue = [workload("StatefulSet")]
+    check_refused("a StatefulSet without a key", "needs-the-groups-key", layer(queue, ["statefulset", "statefulset/backup"]))
+    check_refused("the folder of another kind", "from-the-folder", layer(queue, ["statefulset/sidecar", "backup"]))
+
+    check_refused("a name of 46 characters", "at-most-45-characters", layer([workload(name="a" * 46)], INSTALL))
+    _, cronjob = backup_in(kustomize(layer([workload(name="a" * 45)], INSTALL)))
+    same("a name of 45 gives the longest that a CronJob may have", len(cronjob["metadata"]["name"]), 52)
+
+
+def test_only_the_patch_for_a_larger_map_changes_the_backup():
+    components = [*INSTALL, "mirror", "one-per-node", "snapshots/node"]
+    application = [shop() | {"metadata": {"name": "my-shop", "namespace": "prod"}}]
+    unpatched = backup_in(kustomize(layer(application, components)))
+
+    for patches in documented_patches("target"):
+        found = kustomize(layer(application, components, patches=patches))
+        if "MAX_STORE_BYTES" in str(patches):
+            [group] = [it for it in found if it["kind"] == "Deployment"]
+            limits = [(settings_of(it)["MAX_STORE_BYTES"], init_container(it)["resources"]["limits"]) for it in [job_in(found), group]]
+            same("a larger map gives the backup the group's limits", *limits)
+        elif "my-shop-v2-gossip" not in str(patches):
+            same(f"a patch for {patches[0]['target']} leaves the backup alone", backup_in(found), unpatched)
+
+
+def test_the_patches_in_the_components_comment_apply():
+    comment = "".join(re.findall(r"^#(   .*\n)", (FOLDER / "kustomization.yaml").read_text().partition("these patches")[2], re.MULTILINE))
+    found = kustomize(layer([shop()], INSTALL, patches=yaml.safe_load(textwrap.dedent(comment))))
+
+    pod = pod_of(job_in(found))["spec"]
+    [keep] = pod["containers"]
+    variables = {it["name"]: it.get("value") for it in keep["env"]}
+    check(variables["UPLOAD"] and "POD" in variables and "command" in keep, "the upload is added to the script's container", keep)
+    same("on OpenShift, no id is left", re.findall(r"runAsUser|runAsGroup|fsGroup\b", str(pod)), [])
+    same("the claim is larger", backup_in(found)[0]["spec"]["resources"]["requests"]["storage"], "5Gi")
+
+
+def test_the_manifests_are_complete_without_kustomize():
+    claim, cronjob, reader = [
+        it for name in ["backup.yaml", "reader.yaml"] for it in objects_in((FOLDER / name).read_text().replace("GROUP", "my-shop"))
+    ]
+    same("a copy with the group's name is what the component renders", (claim, cronjob), backup_in(kustomize(layer([shop()], INSTALL))))
+
+    for document in [claim, cronjob, reader]:
+        kubernetes_validate.validate(document, OLDEST_KUBERNETES, strict=True)
+
+    [keep] = pod_of(cronjob["spec"]["jobTemplate"])["spec"]["containers"]
+    same("the reader needs no further image", reader["spec"]["containers"][0]["image"], keep["image"])
+    check(f"`{keep['image']}`" in (ROOT / "docs/OPERATIONS.md").read_text(), "and the manual names that image", keep["image"])
+
+    same("scheduled runs never overlap", cronjob["spec"]["concurrencyPolicy"], "Forbid")
+    keepers = {"argocd.argoproj.io/sync-options": "Prune=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
+    same("no tool prunes the claim", claim["metadata"]["annotations"], keepers | {"helm.sh/resource-policy": "keep"})
+    same("neither Flux nor the kubelet changes the script", re.findall(r"\$\{|\$\$|\$\(\w+\)", keep["command"][-1]), [])
+
+
+with suite("backup"):
+    run_tests(tests_in(globals()))
