@@ -181,6 +181,9 @@ impl CommandLine {
             "mirror" if has("reload-signal") && !has("reload-process") => {
                 "--reload-signal needs --reload-process"
             }
+            "export" if matches!(self.option("output"), Some("" | "-")) => {
+                "--output needs the name of a file; without it, export prints to standard output"
+            }
             "check" if has("server") && has("service") => "--server cannot be used with --service",
             "get" | "del" | "watch" if has("prefix") && has("encoded") => {
                 "--encoded applies to keys, not to --prefix"

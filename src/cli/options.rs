@@ -20,6 +20,7 @@ pub const OPTIONS: &[CommandOption] = &[
     ),
     switch("all", &["del"], "delete every key"),
     switch("dry-run", &["del"], "only list the keys that would be deleted"),
+    switch("dry-run", &["import"], "only check the input, and count its keys; needs no sidecar"),
     switch(
         "encoded",
         &["get", "del", "list", "ls", "du", "export", "watch"],
@@ -53,6 +54,7 @@ pub const OPTIONS: &[CommandOption] = &[
         &["export"],
         "leave out the values from DEFAULTS_DIR, as a backup should",
     ),
+    with_value("output", "FILE", &["export"], "write a complete export to FILE, or else nothing"),
     switch("expect-keys", &["import"], "fail if the input is empty"),
     switch("salvage", &["import"], "import the intact records of a damaged or mismatched journal"),
     with_value(

@@ -14,6 +14,8 @@ mod write;
 mod du;
 mod watch;
 mod mirror;
+mod atomic_file;
+mod export;
 mod import;
 mod check;
 
@@ -55,9 +57,12 @@ pub fn run(line: &CommandLine, arguments: &[&str]) -> CommandResult {
 
         ("mirror", [prefix, folder], _) => mirror::run(&client()?, prefix, folder.as_ref()),
 
-        ("export", [] | [_], _) => read::export(&client()?, prefix_argument),
-        ("import", [] | ["-"], _) => import::run(&client()?, None),
-        ("import", [path], _) => import::run(&client()?, Some(path)),
+        ("export", [] | [_], _) => match line.option("output") {
+            Some(path) => export::to_file(&client()?, prefix_argument, path),
+            None => export::to_stdout(&client()?, prefix_argument),
+        },
+        ("import", [] | ["-"], _) => import::run(line, None),
+        ("import", [path], _) => import::run(line, Some(path)),
 
         ("get" | "del" | "watch", [_, ..], Some(_)) => {
             let command = line.command();

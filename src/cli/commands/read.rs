@@ -1,4 +1,4 @@
-//! The commands that read once: `get`, `list`, `export`, `health`, `stats` and `peers`.
+//! The commands that read once: `get`, `list`, `health`, `stats` and `peers`.
 
 use super::follow::{LongPoller, RetryPolicy, wait_for_value};
 use super::scan::{Reader, scan};
@@ -289,29 +289,4 @@ pub fn list_values(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
         Ok(())
     })?;
     succeed_if(last_printed.is_some())
-}
-
-pub fn export(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
-    // This is asked first, since keys that arrive during the scan may be missed.
-    let may_lack_keys = client.get("/problems")?.lacks_map();
-
-    let skips_defaults = client.command_line().has("no-defaults");
-    let mut found_any = false;
-    scan(client, prefix, &mut |_, line| {
-        found_any = true;
-        if line.is_default && skips_defaults {
-            return Ok(());
-        }
-        print(line.to_export_line().as_bytes())
-    })?;
-
-    if may_lack_keys {
-        note("the export may be incomplete: the sidecar may lack keys that other pods have or had");
-    }
-
-    // Whoever types `export FILE`, as for `import`, must not believe to have a backup.
-    if !found_any && !prefix.is_empty() {
-        note(&format!("no key starts with {prefix:?}; for a file, write export >FILE"));
-    }
-    Ok(())
 }

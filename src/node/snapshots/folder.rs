@@ -4,8 +4,8 @@
 //! name `.lock` stands for `/data/map.lock`, and the empty name for the snapshot itself.
 
 use crate::core::disk::{FileId, Volume, WrittenFile};
-use crate::sys::clock;
 use crate::sys::threads::spawn;
+use crate::sys::{clock, folder};
 use rustix::fs::{CWD, FlockOperation, RenameFlags, flock, renameat_with, statvfs};
 use rustix::io::{Errno, retry_on_intr};
 use std::fs::{self, File, Metadata};
@@ -168,12 +168,7 @@ impl Volume for SnapshotFolder {
     }
 
     fn sync_folder(&mut self) -> io::Result<()> {
-        let Err(error) = File::open(self.directory())?.sync_all() else { return Ok(()) };
-        match error.kind() {
-            // Some network file systems cannot sync a directory.
-            ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
-            _ => Err(error),
-        }
+        folder::sync(self.directory())
     }
 
     fn look_up(&mut self, name: &str) -> io::Result<Option<FileId>> {

@@ -2,6 +2,7 @@
 //! sidecar reads a copy of the whole folder.
 
 use super::{Volume, fill, start_alone, status};
+use crate::command_line::dry_import::assert_predicts_import;
 use crate::support::{
     Node, binary_path, clean_command, eventually, fresh_ips, run_with_input, same,
 };
@@ -54,6 +55,11 @@ fn a_backup_comes_back_as_new_writes_although_its_keys_were_deleted_since() {
 }
 
 #[test]
+fn a_dry_run_counts_only_the_last_record_of_each_key() {
+    assert_predicts_import(&[], &backup());
+}
+
+#[test]
 fn a_damaged_backup_changes_nothing() {
     let node = Node::alone(&[]);
     let backup = backup();
@@ -67,6 +73,7 @@ fn a_damaged_backup_changes_nothing() {
         assert_eq!(output.status.code(), Some(2), "{message}");
         assert!(message.contains("damaged or truncated"), "{message}");
         assert_eq!(node.count("keys"), 0);
+        assert_eq!(run_with_input(&["import", "--dry-run"], &[], damaged).status.code(), Some(2));
     }
 }
 

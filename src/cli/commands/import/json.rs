@@ -7,7 +7,6 @@ use super::shapes::{self, Extracted, InputFormat, OBJECT_ADVICE, RECORD, Record}
 use super::splitter::{JsonPiece, LineCounter, NextPiece, Splitter, invalid_line};
 use super::writer::{BATCH_BYTES, BatchItem, BatchWriter};
 use crate::api::MAX_TTL_MS;
-use crate::cli::client::ApiClient;
 use crate::cli::commands::input::unreadable;
 use crate::cli::error::CommandResult;
 use crate::config::months_warning;
@@ -19,11 +18,10 @@ use std::time::Duration;
 pub fn import(
     input: &mut dyn Read,
     format: InputFormat,
-    client: &ApiClient<'_>,
     writer: &mut BatchWriter<'_>,
 ) -> CommandResult {
     let lines = TextLines::new(input, BATCH_BYTES).map_err(unreadable)?;
-    let mut splitter = Splitter::new(lines, client);
+    let mut splitter = Splitter::new(lines, writer.client());
     loop {
         // The lines of a slow producer are written as they arrive.
         if splitter.may_block() {

@@ -10,6 +10,7 @@ mod shapes;
 mod wrappers;
 
 // Writing the keys, and telling the user.
+mod census;
 mod writer;
 
 use self::shapes::InputFormat;
@@ -26,12 +27,12 @@ use std::io::{self, BufRead, BufReader};
 use std::os::fd::AsFd;
 
 /// Reads the file at `path`, or else standard input.
-pub fn run(client: &ApiClient<'_>, path: Option<&str>) -> CommandResult {
-    let line = client.command_line();
+pub fn run(line: &CommandLine, path: Option<&str>) -> CommandResult {
+    let client = if line.has("dry-run") { None } else { Some(ApiClient::new(line)?) };
     let input = open(path)?;
 
-    let mut writer = BatchWriter::new(client, line.duration("ttl")?);
-    let read = read_input(input, client, &mut writer);
+    let mut writer = BatchWriter::new(line, client.as_ref())?;
+    let read = read_input(input, line, &mut writer);
     // The keys before a mistake in the input are still written.
     let flushed = writer.flush();
 
@@ -77,8 +78,7 @@ fn open(path: Option<&str>) -> CommandResult<File> {
     })
 }
 
-fn read_input(input: File, client: &ApiClient<'_>, writer: &mut BatchWriter<'_>) -> CommandResult {
-    let line = client.command_line();
+fn read_input(input: File, line: &CommandLine, writer: &mut BatchWriter<'_>) -> CommandResult {
     let format = format_option(line)?;
 
     let mut input = BufReader::with_capacity(BATCH_BYTES, UntilEnd::new(input));
@@ -88,7 +88,7 @@ fn read_input(input: File, client: &ApiClient<'_>, writer: &mut BatchWriter<'_>)
         let bad_journal = if is_salvaging { BadJournal::Salvage } else { BadJournal::Refuse };
         snapshot::import(&mut input, bad_journal, writer)
     } else {
-        json::import(&mut input, format, client, writer)
+        json::import(&mut input, format, writer)
     }
 }
 
@@ -103,7 +103,11 @@ fn format_option(line: &CommandLine) -> CommandResult<InputFormat> {
 }
 
 fn summarize(tally: Tally) -> String {
-    let mut summary = format!("imported {}", format_key_count(tally.written));
+    let keys = format_key_count(tally.written);
+    let mut summary = match tally.dry_run_bytes {
+        Some(bytes) => format!("would import {keys}, taking {bytes} bytes of MAX_STORE_BYTES"),
+        None => format!("imported {keys}"),
+    };
     if tally.same_defaults > 0 {
         let skipped = format_key_count(tally.same_defaults);
         summary += &format!("; skipped {skipped} with the same default on this sidecar");

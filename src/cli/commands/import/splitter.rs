@@ -9,7 +9,7 @@ use crate::api::json_input::{Json, SyntaxError};
 use crate::cli::client::ApiClient;
 use crate::cli::commands::input::{MAX_HELD_BYTES, MAX_HELD_MIB, SHORT_INPUT_BYTES, unreadable};
 use crate::cli::error::{CommandError, CommandResult, usage};
-use crate::core::wire::MAX_KEY_BYTES;
+use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::sys::text::TextLines;
 
 /// The longest escape in JSON, `\u0000`, which stands for one byte.
@@ -17,8 +17,8 @@ const MAX_ESCAPE_BYTES: usize = 6;
 
 pub struct Splitter<'a> {
     lines: TextLines<'a>,
-    /// Asked for the sidecar's limit on values when a line is long.
-    client: &'a ApiClient<'a>,
+    /// Asked for the sidecar's limit on values when a line is long. A dry run has no sidecar.
+    client: Option<&'a ApiClient<'a>>,
     /// The number of the line that was read last.
     line_number: usize,
     /// How often [`Splitter::next`] has been called.
@@ -45,7 +45,7 @@ enum LineEnd {
 }
 
 impl<'a> Splitter<'a> {
-    pub fn new(lines: TextLines<'a>, client: &'a ApiClient<'a>) -> Self {
+    pub fn new(lines: TextLines<'a>, client: Option<&'a ApiClient<'a>>) -> Self {
         Self { lines, client, line_number: 0, calls: 0 }
     }
 
@@ -124,7 +124,8 @@ impl<'a> Splitter<'a> {
             return Ok(LineEnd::Reached);
         }
 
-        let max_value_bytes = self.client.max_value_bytes()?;
+        let max_value_bytes =
+            self.client.map_or(Ok(MAX_VALUE_BYTES), ApiClient::max_value_bytes)?;
         while may_be_acceptable_record(line, max_value_bytes) {
             if !self.extend_line(line)? {
                 return Ok(LineEnd::Reached);

@@ -1,11 +1,14 @@
 //! Writes the keys of an import to the sidecar in batches, counts how many were written, skipped or
-//! rejected, and prints progress and warnings on stderr.
+//! rejected, and prints progress and warnings on stderr. A dry run only counts.
 
+use super::census::Census;
 use crate::api::pairs::MAX_FORM_KEYS;
 use crate::cli::client::{ApiClient, ClientResponse, map_target};
+use crate::cli::command_line::CommandLine;
 use crate::cli::commands::write::FlagCheck;
 use crate::cli::error::CommandResult;
 use crate::cli::output::note;
+use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::text::encoding::{format_key_count, percent_encode};
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
@@ -48,6 +51,8 @@ pub struct Tally {
     pub rejected: usize,
     /// Whether any value was not empty.
     pub has_content: bool,
+    /// In a dry run, the room that the keys would take.
+    pub dry_run_bytes: Option<u64>,
 }
 
 impl Tally {
@@ -62,7 +67,11 @@ pub struct BatchWriter<'a> {
     tally: Tally,
     notes_printed: usize,
     warnings_given: Vec<String>,
-    client: &'a ApiClient<'a>,
+    /// The `--prefix`.
+    prefix: &'a str,
+    /// `None` in a dry run, whose keys go to the `census` instead.
+    client: Option<&'a ApiClient<'a>>,
+    census: Census,
     flag_check: FlagCheck,
     /// The items not yet sent, sorted by key. No key occurs twice.
     batch: Vec<BatchItem>,
@@ -70,22 +79,28 @@ pub struct BatchWriter<'a> {
 }
 
 impl<'a> BatchWriter<'a> {
-    pub fn new(client: &'a ApiClient<'a>, max_ttl: Option<Duration>) -> Self {
-        Self {
-            max_ttl,
+    pub fn new(line: &'a CommandLine, client: Option<&'a ApiClient<'a>>) -> CommandResult<Self> {
+        Ok(Self {
+            max_ttl: line.duration("ttl")?,
             tally: Tally::default(),
             notes_printed: 0,
             warnings_given: Vec::new(),
+            prefix: line.option("prefix").unwrap_or_default(),
             client,
-            flag_check: FlagCheck::new(client.command_line()),
+            census: Census::default(),
+            flag_check: FlagCheck::new(line),
             batch: Vec::new(),
             batch_bytes: 0,
-        }
+        })
+    }
+
+    pub fn client(&self) -> Option<&'a ApiClient<'a>> {
+        self.client
     }
 
     /// The key in the sidecar for a key of the input.
     pub fn with_prefix(&self, key: &str) -> String {
-        [self.client.command_line().option("prefix").unwrap_or_default(), key].concat()
+        [self.prefix, key].concat()
     }
 
     /// Adds an item to the batch. The batch is sent first if it is full, or has the key already.
@@ -96,6 +111,10 @@ impl<'a> BatchWriter<'a> {
 
         self.tally.has_content |= !item.value.is_empty();
         item.ttl = item.ttl.into_iter().chain(self.max_ttl).min();
+        if self.client.is_none() {
+            self.count(&item);
+            return Ok(());
+        }
 
         // An item above `BATCH_BYTES` ends up alone in its batch, and so is sent by a plain PUT.
         let bytes = item.key.len() + item.value.len();
@@ -111,16 +130,26 @@ impl<'a> BatchWriter<'a> {
         Ok(())
     }
 
+    /// Counts the item of a dry run, unless it is too long for a sidecar with any settings.
+    fn count(&mut self, item: &BatchItem) {
+        if item.key.len() > MAX_KEY_BYTES || item.value.len() > MAX_VALUE_BYTES {
+            return self.reject(item.line_number, "the key or value is too long for any sidecar");
+        }
+        self.census.put(&item.key, &item.value, item.ttl.is_some());
+    }
+
     /// Adds an item that was a default (from `DEFAULTS_DIR`) where it was exported, unless the
     /// sidecar has the same default.
     pub fn add_default(&mut self, item: BatchItem) -> CommandResult {
+        let Some(client) = self.client else { return self.add(item) };
+
         // An unsent item for the same key will replace the sidecar's default. It is sent now, so
         // that the comparison below sees its effect.
         if self.search(&item.key).is_ok() {
             self.flush()?;
         }
 
-        let current = self.client.get(&map_target([item.key.as_str()]))?;
+        let current = client.get(&map_target([item.key.as_str()]))?;
         if current.is_default() && current.value_of(&item.key) == item.value {
             self.tally.same_defaults += 1;
             return Ok(());
@@ -144,8 +173,13 @@ impl<'a> BatchWriter<'a> {
     }
 
     /// Deletes the key in the sidecar, if it is there.
-    pub fn delete(&self, key: &str) -> CommandResult {
-        let response = self.client.delete(map_target([key]))?;
+    pub fn delete(&mut self, key: &str) -> CommandResult {
+        let Some(client) = self.client else {
+            self.census.remove(key);
+            return Ok(());
+        };
+
+        let response = client.delete(map_target([key]))?;
         if response.status != 404 {
             response.require_success()?;
         }
@@ -181,11 +215,20 @@ impl<'a> BatchWriter<'a> {
     /// Ends the import, and returns what has become of the keys that were sent.
     pub fn finish(self) -> Tally {
         clear_progress();
-        self.tally
+        if self.client.is_some() {
+            return self.tally;
+        }
+        Tally {
+            written: self.census.keys(),
+            dry_run_bytes: Some(self.census.bytes()),
+            ..self.tally
+        }
     }
 
     /// Sends the batch. A request has a single TTL, so each group of similar TTLs takes a request.
     pub fn flush(&mut self) -> CommandResult {
+        let Some(client) = self.client else { return Ok(()) };
+
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
 
@@ -197,7 +240,7 @@ impl<'a> BatchWriter<'a> {
                 unsent.into_iter().partition(|item| item.ttl >= shortest_ttl);
 
             let ttl = longest_ttl.map(|ttl| format!("{}ms", ttl.as_millis() as u64));
-            self.write_group(&group, ttl.as_deref())?;
+            self.write_group(client, &group, ttl.as_deref())?;
             unsent = others;
         }
 
@@ -205,11 +248,16 @@ impl<'a> BatchWriter<'a> {
         Ok(())
     }
 
-    fn write_group(&mut self, items: &[&BatchItem], ttl: Option<&str>) -> CommandResult {
-        let response = self.send(items, ttl)?;
+    fn write_group(
+        &mut self,
+        client: &ApiClient<'_>,
+        items: &[&BatchItem],
+        ttl: Option<&str>,
+    ) -> CommandResult {
+        let response = send(client, items, ttl)?;
         match response.status {
             // A key or a value is too long, or the map is full. Other items may still fit.
-            400 | 413 | 414 | 507 => return self.write_in_parts(items, ttl, &response),
+            400 | 413 | 414 | 507 => return self.write_in_parts(client, items, ttl, &response),
             // After a 504 the keys are written, but too few replicas have confirmed them.
             201 | 204 | 504 => self.tally.written += items.len(),
             _ => {}
@@ -222,6 +270,7 @@ impl<'a> BatchWriter<'a> {
     /// Narrows a refusal down to the items that cause it.
     fn write_in_parts(
         &mut self,
+        client: &ApiClient<'_>,
         items: &[&BatchItem],
         ttl: Option<&str>,
         refusal: &ClientResponse,
@@ -232,30 +281,34 @@ impl<'a> BatchWriter<'a> {
         }
 
         for part in items.chunks(items.len().div_ceil(RETRY_PARTS)) {
-            self.write_group(part, ttl)?;
+            self.write_group(client, part, ttl)?;
         }
         Ok(())
-    }
-
-    fn send(&self, items: &[&BatchItem], ttl: Option<&str>) -> CommandResult<ClientResponse> {
-        if let [item] = items {
-            return self.client.write("PUT", map_target([item.key.as_str()]), ttl, &item.value);
-        }
-
-        let mut form = String::new();
-        for item in items {
-            percent_encode(&mut form, &item.key);
-            form.push('=');
-            percent_encode(&mut form, &item.value);
-            form.push('&');
-        }
-        self.client.write("POST", "/map".to_owned(), ttl, form.as_bytes())
     }
 
     /// The index of the key in the batch, or else the index at which it belongs.
     fn search(&self, key: &str) -> Result<usize, usize> {
         self.batch.binary_search_by(|item| item.key.as_str().cmp(key))
     }
+}
+
+fn send(
+    client: &ApiClient<'_>,
+    items: &[&BatchItem],
+    ttl: Option<&str>,
+) -> CommandResult<ClientResponse> {
+    if let [item] = items {
+        return client.write("PUT", map_target([item.key.as_str()]), ttl, &item.value);
+    }
+
+    let mut form = String::new();
+    for item in items {
+        percent_encode(&mut form, &item.key);
+        form.push('=');
+        percent_encode(&mut form, &item.value);
+        form.push('&');
+    }
+    client.write("POST", "/map".to_owned(), ttl, form.as_bytes())
 }
 
 /// The shortest TTL that may be rounded up to `ttl`, so that its key can share a request with

@@ -6,7 +6,7 @@ mod ownership;
 mod missing_keys;
 mod hooks;
 mod syncs;
-mod disk;
+pub mod disk;
 mod model;
 
 use super::Scratch;
