@@ -8,6 +8,13 @@ use crate::text::json;
 /// In the plain-text list, marks the line of a [pending](ProblemList::pending) problem.
 pub const PENDING_LABEL: &str = "# ";
 
+/// The header in which `/problems` tells `check` how long ago the map began empty.
+pub const STARTED_EMPTY_HEADER: &str = "Started-Empty";
+
+/// What the log and `check` say of a map that began empty.
+pub const EMPTY_START_MEANING: &str =
+    "unless this group is new, its keys were lost with the earlier pods, or are out of reach";
+
 /// For pods that do not reach each other. The recommended install leaves the workload's own network
 /// policies as they are, and those may not know the sidecar's ports.
 pub const POLICY_ADVICE: &str = "if a NetworkPolicy restricts the pods' ingress, add the component \

@@ -57,7 +57,11 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
     // Pipelines gate on the body, so a map that is only nearly full stays out of it.
     let room = if problems.has(ProblemKind::Full) { None } else { note_on_room(node) };
     let lacks_map = node.state().lifecycle.map_status(node.uptime_ms()) != MapStatus::Whole;
-    Response { room, lacks_map, ..Response::text(body, format) }
+
+    // Nor does an empty start belong in the body, since every first install has one.
+    let has_started_empty = node.has_started_empty(&node.store());
+    let started_empty_secs = has_started_empty.then(|| node.uptime_ms().div_ceil(1000) as u32);
+    Response { room, lacks_map, started_empty_secs, ..Response::text(body, format) }
 }
 
 fn note_on_room(node: &Node) -> Option<String> {

@@ -230,17 +230,6 @@ pub fn log_readiness(ready: Ready, members: &Members, uptime_ms: u64) {
     log::info!("ready after {uptime_ms} ms: {reason}");
 }
 
-/// Without this line, the loss of all pods would read like a healthy start.
-pub fn log_empty_start(ready: Ready, keys: usize) {
-    let has_joined_group = matches!(ready, Ready::CaughtUp | Ready::CaughtUpDegraded);
-    if keys == 0 && !has_joined_group {
-        log::info!(
-            "starting with an empty map: unless this group is new, its keys were lost with the \
-             earlier pods, or are out of reach"
-        );
-    }
-}
-
 pub fn warn_of_clock(peer: u32, offset_ms: i64) {
     static LOG: Limiter = Limiter::new(MAX_LINES_A_MINUTE);
 

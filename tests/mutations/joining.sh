@@ -54,3 +54,10 @@ site "a degraded pod confirms that a key is absent" membership/confirmations.rs 
 site "a peer that was forgotten passes for an old release" membership/members.rs 'member.process().is_some() && !member.is_load' '!member.is_load'
 site "a guest's calls erase that it is a guest" membership/members.rs ' || earlier.is_some_and(|pod| pod.is_draining)' ''
 mutation "a pod that DNS denies claims the map" src/core/gossip/membership/group.rs 'members.discovery.is_unconfigured() && ' '' --lib readiness::
+
+empty_start() { mutation "empty start: $1" src/node/empty_start.rs "${@:2}" --test node_tests snapshots::empty_start; }
+empty_start "a guest reports" 'is_guest || ' ''
+empty_start "an early write hides it" '=> has_own_write(&store),' '=> false,'
+empty_start "a joining pod reports" '=> has_own_write(&store),' '=> true,'
+empty_start "a peer's expired keys do not count" '|| has_earlier_expiry ' ''
+empty_start "older keys do not end the report" ' && !self.has_earlier_record(store)' ''

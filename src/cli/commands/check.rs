@@ -1,16 +1,20 @@
 //! The `check` command: prints the problems of one sidecar, or of every pod behind a Service.
 
-use crate::api::problems::{PENDING_LABEL, POLICY_ADVICE, Problem, ProblemKind};
+use crate::api::problems::{
+    EMPTY_START_MEANING, PENDING_LABEL, POLICY_ADVICE, Problem, ProblemKind, STARTED_EMPTY_HEADER,
+};
 use crate::api::room::ROOM_HEADER;
 use crate::cli::client::{self, ApiClient, ClientResponse};
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandError, CommandResult, ErrorCause, failed, usage};
 use crate::cli::output::{note, print};
 use crate::config::{Config, Host};
+use crate::core::duration::parse_duration;
 use crate::core::gossip::dns_lag_ms;
 use crate::daemon::{look_up_once, real_name};
 use crate::text::encoding::Sink;
 use crate::text::json;
+use crate::text::units::readable_duration;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -24,6 +28,9 @@ const LOOK_UP_PAUSE: Duration = Duration::from_secs(1);
 /// The wait for DNS starts over when the list of pods changes, but lasts at most this many times as
 /// long as DNS may lag.
 const MAX_LAGS: u32 = 2;
+
+/// For how long `check` mentions that the map began empty.
+const EMPTY_START_NOTED_FOR: Duration = Duration::from_secs(24 * 3600);
 
 pub fn run(line: &CommandLine) -> CommandResult {
     let mut report = CheckReport { is_json: line.has("json"), ..CheckReport::default() };
@@ -43,6 +50,11 @@ pub fn run(line: &CommandLine) -> CommandResult {
             "no problems\n".to_owned()
         }
     };
+
+    if let Some(age) = report.empty_start_age.filter(|&age| age < EMPTY_START_NOTED_FOR) {
+        let age = readable_duration(age.as_millis() as u64);
+        note(&format!("the map began empty {age} ago: {EMPTY_START_MEANING}"));
+    }
 
     if report.problem_lines.is_empty() {
         return if report.is_json { Ok(()) } else { print(all_clear.as_bytes()) };
@@ -168,6 +180,8 @@ fn follows_every_roll_out(pending: &str) -> bool {
 struct CheckReport {
     is_json: bool,
     problem_lines: String,
+    /// The time since the latest empty start that a pod has reported.
+    empty_start_age: Option<Duration>,
 }
 
 impl CheckReport {
@@ -197,6 +211,10 @@ impl CheckReport {
 
         if let Some(account) = response.header(ROOM_HEADER) {
             note(&format!("{label}nearly full: {account}"));
+        }
+
+        if let Some(age) = response.header(STARTED_EMPTY_HEADER).and_then(parse_duration) {
+            self.empty_start_age = Some(self.empty_start_age.unwrap_or(age).min(age));
         }
 
         let has_map = !response.lacks_map();

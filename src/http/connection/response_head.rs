@@ -4,6 +4,7 @@ use super::date::http_date;
 use super::head_buffer::HeadBuffer;
 use super::request_head::{HttpVersion, Persistence};
 use crate::api::ETag;
+use crate::api::problems::STARTED_EMPTY_HEADER;
 use crate::api::response::{EVENT_STREAM, HTML, Response};
 use crate::api::room::ROOM_HEADER;
 use crate::core::store::write_hex;
@@ -184,6 +185,9 @@ fn encode_map_fields(head: &mut HeadBuffer, response: &Response, author_pod: Opt
     }
     if response.lacks_map {
         head.push_str("Has-Map: false\r\n");
+    }
+    if let Some(seconds) = response.started_empty_secs {
+        write!(head, "{STARTED_EMPTY_HEADER}: {seconds}s\r\n");
     }
 }
 

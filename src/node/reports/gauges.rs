@@ -55,6 +55,9 @@ fn store_gauges(node: &Node) -> Vec<Gauge> {
         "full", "full", store.is_full(),
             "1 if this pod has refused a peer's record for lack of room; 0 again once an \
              exchange shows that nothing is missing";
+        "startedEmpty", "started_empty", node.has_started_empty(&store),
+            "1 if the map began empty in this pod: unless the group is new, its keys were lost; \
+             0 again if a peer brings older keys";
         "unsavedSecs", "unsaved_seconds", store.dirty.overdue_ms() / 1000,
             "seconds for which the oldest change has been due that is not in SNAPSHOT_FILE \
              yet; 0 if there is none";

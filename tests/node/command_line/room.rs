@@ -102,7 +102,7 @@ fn a_nearly_full_map_is_a_note_on_every_pod_and_a_refusal_is_logged() {
     let [writer, other] = &cluster.nodes[..] else { unreachable!() };
     writer.write("first", vec![b'x'; 89 * KIB]);
     cluster.wait_for_agreement();
-    assert_eq!(stderr(&run_client(other, &["check"], b"")), "");
+    assert!(!stderr(&run_client(other, &["check"], b"")).contains("nearly full"));
 
     writer.write("second", vec![b'x'; KIB]);
     cluster.wait_for_agreement();

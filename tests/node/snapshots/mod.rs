@@ -9,6 +9,7 @@ mod volumes;
 mod sharing;
 mod hangs;
 mod unready;
+mod empty_start;
 mod backups;
 mod power_cuts;
 mod random_cuts;

@@ -553,6 +553,11 @@ impl Lifecycle {
         self.is_ready() && self.degraded.is_none()
     }
 
+    /// Whether the node has restored the snapshot of a pod that was ready.
+    pub fn has_restored_map(&self) -> bool {
+        matches!(self.loaded, Loaded::Snapshot | Loaded::DegradedSnapshot { .. })
+    }
+
     /// What the node tells its peers, and its volume, about its copy of the map.
     pub fn map_status(&self, uptime_ms: u64) -> MapStatus {
         match self.degraded {
