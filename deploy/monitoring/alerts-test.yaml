@@ -3,18 +3,34 @@ rule_files: [alerts.yaml]
 evaluation_interval: 30s
 tests:
   - interval: 30s
+    name: GossipSidecarMapLost fires
+    input_series:
+      - {series: 'gossip_sidecar_keys{namespace="eu", gossip_sidecar_group="shop", pod="old"}', values: '200x19 stale'}
+      - {series: 'gossip_sidecar_started_empty{namespace="eu", gossip_sidecar_group="shop", pod="new"}', values: '_x20 1x20'}
+      - {series: 'gossip_sidecar_up_seconds{namespace="eu", gossip_sidecar_group="shop", pod="new"}', values: '_x20 0+30x20'}
+    alert_rule_test:
+      - eval_time: 16m
+        alertname: GossipSidecarMapLost
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: eu, gossip_sidecar_group: shop}
+            exp_annotations:
+              summary: "eu/shop: the map began empty at 1970-01-01 00:10:00 +0000 UTC"
+              description: The group had keys before. They are lost, or out of reach. The newest backup may be from after the loss.
+              runbook: docs/PROBLEMS.md, at "All keys are gone"
+  - interval: 30s
     name: GossipSidecarProblem fires
     input_series:
-      - {series: 'gossip_sidecar_problem{pod="a", name="not_listed"}', values: '1x10'}
-      - {series: 'gossip_sidecar_problem{pod="a", name="full"}', values: '0x10'}
+      - {series: 'gossip_sidecar_problem{namespace="eu", gossip_sidecar_group="shop", pod="a", name="not_listed"}', values: '1x10'}
+      - {series: 'gossip_sidecar_problem{namespace="eu", gossip_sidecar_group="shop", pod="a", name="full"}', values: '0x10'}
     alert_rule_test:
       - eval_time: 3m
         alertname: GossipSidecarProblem
         exp_alerts:
-          - exp_labels: {severity: warning, pod: a, name: not_listed}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a, name: not_listed}
             exp_annotations:
-              summary: "a has the problem not_listed"
+              summary: "eu/shop: a has the problem not_listed"
               description: "Run `gossip-sidecar check` in the pod to read what was seen and what to do."
+              runbook: docs/PROBLEMS.md, at "Symptoms and cures"
   - interval: 30s
     name: GossipSidecarProblem stays silent after a single burst of connections
     input_series:
@@ -32,8 +48,9 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "a knows no other pod, though its group has others"
-              description: "Its writes stay with it. SERVICE_DNS_NAME may be wrong, or the Service selects other pods; its log says which look-up fails."
+              summary: "eu/shop: a knows none of the other pods"
+              description: Its writes stay with it. SERVICE_DNS_NAME may be wrong, or the Service selects other pods; its log tells more.
+              runbook: docs/PROBLEMS.md, at "Pods have separate maps"
   - interval: 30s
     name: GossipSidecarAlone stays silent for a group of one pod beside others
     input_series:
@@ -46,15 +63,16 @@ tests:
   - interval: 30s
     name: GossipSidecarPeersOutOfReach fires
     input_series:
-      - {series: 'gossip_sidecar_peers_failing{pod="a"}', values: '2x10'}
+      - {series: 'gossip_sidecar_peers_failing{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '2x10'}
     alert_rule_test:
       - eval_time: 3m
         alertname: GossipSidecarPeersOutOfReach
         exp_alerts:
-          - exp_labels: {severity: warning, pod: a}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "a cannot reach 2 of its peers"
+              summary: "eu/shop: a cannot reach 2 of its peers"
               description: "A network policy, a partition, or another cluster at that address; its log names the peers and the reason."
+              runbook: docs/PROBLEMS.md, at "Writes do not reach a pod"
   - interval: 30s
     name: GossipSidecarPeersOutOfReach stays silent
     input_series:
@@ -64,17 +82,20 @@ tests:
   - interval: 30s
     name: GossipSidecarCutOff fires
     input_series:
-      - {series: 'gossip_sidecar_peers{pod="a"}', values: '2x30'}
-      - {series: 'gossip_sidecar_exchanges_total{pod="a", opened_by="this", outcome="completed"}', values: '0 30 60x30'}
-      - {series: 'gossip_sidecar_exchanges_total{pod="a", opened_by="this", outcome="failed"}', values: '0+30x30'}
+      - {series: 'gossip_sidecar_peers{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '2x30'}
+      - {series: 'gossip_sidecar_exchanges_total{namespace="eu",gossip_sidecar_group="shop",pod="a",opened_by="this",outcome="completed"}',
+         values: '0 30 60x30'}
+      - {series: 'gossip_sidecar_exchanges_total{namespace="eu", gossip_sidecar_group="shop", pod="a", opened_by="this", outcome="failed"}',
+         values: '0+30x30'}
     alert_rule_test:
       - eval_time: 10m
         alertname: GossipSidecarCutOff
         exp_alerts:
-          - exp_labels: {severity: critical, pod: a}
+          - exp_labels: {severity: critical, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "a has completed no exchange with a peer for 5 minutes"
+              summary: "eu/shop: a has reached no peer for 5 minutes"
               description: "It serves an old map, and its writes stay with it. Its log names the peers and the reason."
+              runbook: docs/PROBLEMS.md, at "Writes do not reach a pod"
   - interval: 30s
     name: GossipSidecarCutOff stays silent under steady writes, and for a pod that is alone
     input_series:
@@ -88,17 +109,21 @@ tests:
   - interval: 30s
     name: GossipSidecarSlowPropagation fires
     input_series:
-      - {series: 'gossip_sidecar_propagation_delay_seconds_bucket{pod="a",le="2.5"}', values: '0x40'}
-      - {series: 'gossip_sidecar_propagation_delay_seconds_bucket{pod="a",le="10"}', values: '0+10x40'}
-      - {series: 'gossip_sidecar_propagation_delay_seconds_bucket{pod="a",le="+Inf"}', values: '0+10x40'}
+      - {series: 'gossip_sidecar_propagation_delay_seconds_bucket{namespace="eu", gossip_sidecar_group="shop", pod="a",le="2.5"}',
+         values: '0x40'}
+      - {series: 'gossip_sidecar_propagation_delay_seconds_bucket{namespace="eu", gossip_sidecar_group="shop", pod="a",le="10"}',
+         values: '0+10x40'}
+      - {series: 'gossip_sidecar_propagation_delay_seconds_bucket{namespace="eu", gossip_sidecar_group="shop", pod="a",le="+Inf"}',
+         values: '0+10x40'}
     alert_rule_test:
       - eval_time: 12m
         alertname: GossipSidecarSlowPropagation
         exp_alerts:
-          - exp_labels: {severity: warning}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop}
             exp_annotations:
-              summary: "one write in a hundred takes 9.925s to arrive"
+              summary: "eu/shop: one write in 100 takes 9.925s"
               description: "Overloaded pods, a slow network, or clocks that differ (gossip_sidecar_clock_offset_max_seconds)."
+              runbook: docs/PROBLEMS.md, at "Large values arrive late"
   - interval: 30s
     name: GossipSidecarSlowPropagation stays silent
     input_series:
@@ -111,16 +136,19 @@ tests:
   - interval: 30s
     name: GossipSidecarStoreNearlyFull fires
     input_series:
-      - {series: 'gossip_sidecar_store_bytes{pod="a"}', values: '95x20'}
-      - {series: 'gossip_sidecar_store_max_bytes{pod="a"}', values: '100x20'}
+      - {series: 'gossip_sidecar_store_bytes{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '95x20'}
+      - {series: 'gossip_sidecar_store_max_bytes{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '100x20'}
     alert_rule_test:
       - eval_time: 6m
         alertname: GossipSidecarStoreNearlyFull
         exp_alerts:
-          - exp_labels: {severity: warning, pod: a}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "the map of a uses 95% of MAX_STORE_BYTES"
-              description: "Writes that make it larger will get 507. Raise it together with the memory limit, or delete large values. Deletions count too, until TOMBSTONE_TTL has passed."
+              summary: "eu/shop: a is 95% full"
+              description: >-
+                Writes that make the map larger will get 507. Raise MAX_STORE_BYTES together with the memory limit, or delete large values.
+                Deletions count too, until TOMBSTONE_TTL has passed.
+              runbook: docs/PROBLEMS.md, at "Writes get 507"
   - interval: 30s
     name: GossipSidecarStoreNearlyFull stays silent
     input_series:
@@ -131,15 +159,16 @@ tests:
   - interval: 30s
     name: GossipSidecarNotReady fires
     input_series:
-      - {series: 'gossip_sidecar_ready{pod="a"}', values: '0x10'}
+      - {series: 'gossip_sidecar_ready{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '0x10'}
     alert_rule_test:
       - eval_time: 3m
         alertname: GossipSidecarNotReady
         exp_alerts:
-          - exp_labels: {severity: warning, pod: a}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "a is not ready"
+              summary: "eu/shop: a is not ready"
               description: "It has not caught up with a peer since its start, or it drains and does not end."
+              runbook: docs/PROBLEMS.md, at "Starting and stopping"
   - interval: 30s
     name: GossipSidecarNotReady stays silent
     input_series:
@@ -149,15 +178,16 @@ tests:
   - interval: 30s
     name: GossipSidecarClockOff fires
     input_series:
-      - {series: 'gossip_sidecar_clock_offset_max_seconds{pod="a"}', values: '60x20'}
+      - {series: 'gossip_sidecar_clock_offset_max_seconds{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '60x20'}
     alert_rule_test:
       - eval_time: 6m
         alertname: GossipSidecarClockOff
         exp_alerts:
-          - exp_labels: {severity: warning, pod: a}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "clocks differ by 1m 0s"
+              summary: "eu/shop: clocks differ by 1m 0s"
               description: "The pod whose clock is ahead wins concurrent writes."
+              runbook: docs/PROBLEMS.md, at "An earlier write wins"
   - interval: 30s
     name: GossipSidecarClockOff stays silent
     input_series:
@@ -167,15 +197,16 @@ tests:
   - interval: 30s
     name: GossipSidecarSecretFileInvalid fires
     input_series:
-      - {series: 'gossip_sidecar_secret_file_failures_total{pod="a"}', values: '0+15x20'}
+      - {series: 'gossip_sidecar_secret_file_failures_total{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '0+15x20'}
     alert_rule_test:
       - eval_time: 5m
         alertname: GossipSidecarSecretFileInvalid
         exp_alerts:
-          - exp_labels: {severity: warning, pod: a}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "a cannot use a file of keys or tokens as it is now"
+              summary: "eu/shop: a has an invalid file of keys or tokens"
               description: "It goes on with what the file said before, and would not start again. Its log says what is wrong with the file."
+              runbook: docs/PROBLEMS.md, at "A new encryption key or token has no effect"
   - interval: 30s
     name: GossipSidecarSecretFileInvalid stays silent
     input_series:
@@ -185,15 +216,16 @@ tests:
   - interval: 30s
     name: GossipSidecarPanicked fires
     input_series:
-      - {series: 'gossip_sidecar_panics_total{pod="a"}', values: '0 0 1x20'}
+      - {series: 'gossip_sidecar_panics_total{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '0 0 1x20'}
     alert_rule_test:
       - eval_time: 3m
         alertname: GossipSidecarPanicked
         exp_alerts:
-          - exp_labels: {severity: warning, pod: a}
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a}
             exp_annotations:
-              summary: "a caught a panic"
+              summary: "eu/shop: a caught a panic"
               description: "That is a bug. It went on; its log has the place."
+              runbook: docs/PROBLEMS.md, at "Symptoms and cures"
   - interval: 30s
     name: GossipSidecarPanicked stays silent
     input_series:

@@ -2,17 +2,37 @@
 # kube-prometheus-stack ignores that object unless you add its label `release`: see docs/METRICS.md.
 # `promtool test rules deploy/monitoring/alerts-test.yaml` tests that each alert fires when it should, and only then.
 # If a central Prometheus monitors several sites, the label `cluster` tells them apart. Series without that label count as one site.
+# gossip_sidecar_group is the pod label gossip-sidecar/group: see podmonitor.yaml. The rules need Prometheus 2.26 or later.
 groups:
   - name: gossip-sidecar
     rules:
+      # Fires for a day after a pod has started empty, if its group had keys before that start. The ranges of a day keep the alert
+      # alive when the pod is replaced, which `keep_firing_for` would do only from Prometheus 2.42 on.
+      # - The first subquery gives the time of the start. That is up to 300 s too late, since Prometheus uses a sample for so long.
+      # - The alert ends if the gauge returns to 0 because older keys have turned up, but not because the container has restarted.
+      - alert: GossipSidecarMapLost
+        expr: >-
+          max by (cluster, namespace, gossip_sidecar_group) (
+            max_over_time((time() - gossip_sidecar_up_seconds and gossip_sidecar_started_empty == 1)[1d:1m])
+            and (last_over_time(gossip_sidecar_started_empty[1d]) == 1 or resets(gossip_sidecar_up_seconds[1d]) > 0)
+          )
+          > time() - 24 * 3600
+          > min by (cluster, namespace, gossip_sidecar_group) (min_over_time(timestamp(gossip_sidecar_keys > 0)[4d:5m])) + 300
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: the map began empty at {{ $value | humanizeTimestamp }}"
+          description: The group had keys before. They are lost, or out of reach. The newest backup may be from after the loss.
+          runbook: docs/PROBLEMS.md, at "All keys are gone"
       - alert: GossipSidecarProblem
         expr: gossip_sidecar_problem == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} has the problem {{ $labels.name }}"
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} has the problem {{ $labels.name }}"
           description: Run `gossip-sidecar check` in the pod to read what was seen and what to do.
-      # gossip_sidecar_group is the pod label gossip-sidecar/group: see podmonitor.yaml. A group of one pod raises no alert.
+          runbook: docs/PROBLEMS.md, at "Symptoms and cures"
+      # A group of one pod raises no alert.
       - alert: GossipSidecarAlone
         expr: >-
           gossip_sidecar_peers == 0
@@ -20,15 +40,17 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} knows no other pod, though its group has others"
-          description: Its writes stay with it. SERVICE_DNS_NAME may be wrong, or the Service selects other pods; its log says which look-up fails.
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} knows none of the other pods"
+          description: Its writes stay with it. SERVICE_DNS_NAME may be wrong, or the Service selects other pods; its log tells more.
+          runbook: docs/PROBLEMS.md, at "Pods have separate maps"
       - alert: GossipSidecarPeersOutOfReach
         expr: gossip_sidecar_peers_failing > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} cannot reach {{ $value }} of its peers"
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} cannot reach {{ $value }} of its peers"
           description: A network policy, a partition, or another cluster at that address; its log names the peers and the reason.
+          runbook: docs/PROBLEMS.md, at "Writes do not reach a pod"
       # This alert does not use gossip_sidecar_peers_agreeing. Under steady writes, every exchange with a peer finds a new write, so
       # that gauge is 0 even in a healthy group. The range [2m] must cover several scrapes and several times SYNC_INTERVAL.
       - alert: GossipSidecarCutOff
@@ -39,47 +61,60 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.pod }} has completed no exchange with a peer for 5 minutes"
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} has reached no peer for 5 minutes"
           description: It serves an old map, and its writes stay with it. Its log names the peers and the reason.
+          runbook: docs/PROBLEMS.md, at "Writes do not reach a pod"
+      # When an outage ends, the writes that have waited arrive at once. The range is much shorter than `for`, so that they pass.
       - alert: GossipSidecarSlowPropagation
         expr: >-
-          histogram_quantile(0.99, sum by (cluster, le) (rate(gossip_sidecar_propagation_delay_seconds_bucket[5m]))) > 2.5
+          histogram_quantile(
+            0.99, sum by (cluster, namespace, gossip_sidecar_group, le) (rate(gossip_sidecar_propagation_delay_seconds_bucket[2m]))
+          ) > 2.5
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: one write in a hundred takes {{ $value | humanizeDuration }} to arrive
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: one write in 100 takes {{ $value | humanizeDuration }}"
           description: Overloaded pods, a slow network, or clocks that differ (gossip_sidecar_clock_offset_max_seconds).
+          runbook: docs/PROBLEMS.md, at "Large values arrive late"
       - alert: GossipSidecarStoreNearlyFull
         expr: gossip_sidecar_store_bytes / gossip_sidecar_store_max_bytes > 0.9
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: the map of {{ $labels.pod }} uses {{ $value | humanizePercentage }} of MAX_STORE_BYTES
-          description: Writes that make it larger will get 507. Raise it together with the memory limit, or delete large values. Deletions count too, until TOMBSTONE_TTL has passed.
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} is {{ $value | humanizePercentage }} full"
+          description: >-
+            Writes that make the map larger will get 507. Raise MAX_STORE_BYTES together with the memory limit, or delete large values.
+            Deletions count too, until TOMBSTONE_TTL has passed.
+          runbook: docs/PROBLEMS.md, at "Writes get 507"
       - alert: GossipSidecarNotReady
         expr: gossip_sidecar_ready == 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} is not ready"
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} is not ready"
           description: It has not caught up with a peer since its start, or it drains and does not end.
+          runbook: docs/PROBLEMS.md, at "Starting and stopping"
       - alert: GossipSidecarClockOff
         expr: gossip_sidecar_clock_offset_max_seconds > 10
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: clocks differ by {{ $value | humanizeDuration }}
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: clocks differ by {{ $value | humanizeDuration }}"
           description: The pod whose clock is ahead wins concurrent writes.
+          runbook: docs/PROBLEMS.md, at "An earlier write wins"
+      # irate takes only the last two samples, so a file that was soon mended raises no alert.
       - alert: GossipSidecarSecretFileInvalid
-        expr: increase(gossip_sidecar_secret_file_failures_total[2m]) > 0
+        expr: irate(gossip_sidecar_secret_file_failures_total[2m]) > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} cannot use a file of keys or tokens as it is now"
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} has an invalid file of keys or tokens"
           description: It goes on with what the file said before, and would not start again. Its log says what is wrong with the file.
+          runbook: docs/PROBLEMS.md, at "A new encryption key or token has no effect"
       - alert: GossipSidecarPanicked
         expr: increase(gossip_sidecar_panics_total[15m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pod }} caught a panic"
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} caught a panic"
           description: That is a bug. It went on; its log has the place.
+          runbook: docs/PROBLEMS.md, at "Symptoms and cures"

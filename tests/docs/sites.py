@@ -17,7 +17,7 @@ def alert_tests():
     text = text.replace("[alerts.yaml]", json.dumps([str(MONITORING / "alerts.yaml")]))
 
     # Each series and each expected alert is split where its labels begin, and written twice.
-    text = re.sub(r"( +- \{series: '\w+\{)(.*\n)", r'\1cluster="north", \2\1cluster="south", \2', text)
+    text = re.sub(r"( +- \{series: '\w+\{)([^}]*\}[^}]*\}\n)", r'\1cluster="north", \2\1cluster="south", \2', text)
     return re.sub(r"( +- exp_labels: \{)(.*\n(?: {12}.*\n)+)", r"\1cluster: north, \2\1cluster: south, \2", text)
 
 
@@ -31,16 +31,18 @@ def series_of(metrics, labels, power):
 
 
 def dashboard_tests(metrics):
-    """With one cluster chosen, a panel shows what it shows for the same pod without the label, and nothing of the other cluster."""
+    """With a cluster and a group chosen, a panel shows what it shows for the same pod without those labels, and nothing of the others."""
     dashboard = json.loads((MONITORING / "dashboard.json").read_text())
     [everywhere] = [it["allValue"] for it in dashboard["templating"]["list"] if it["name"] == "cluster"]
+    [all_groups] = [it["allValue"] for it in dashboard["templating"]["list"] if it["name"] == "group"]
     queries = [target["expr"] for panel in dashboard["panels"] for target in panel["targets"]]
 
-    def total(query, cluster, namespace):
-        return f"sum({query})".replace("$cluster", cluster).replace("$namespace", namespace).replace("$__rate_interval", "5m")
+    def total(query, cluster, namespace, group=all_groups):
+        query = query.replace("$cluster", cluster).replace("$namespace", namespace).replace("$group", group)
+        return f"sum({query})".replace("$__rate_interval", "5m")
 
     # Not ==, since the order of a sum changes its last digits.
-    comparisons = [f"abs({total(query, 'north', 'shop')} - {total(query, everywhere, 'unlabelled')}) < bool 1e-6" for query in queries]
+    comparisons = [f"abs({total(it, 'north', 'shop', 'web')} - {total(it, everywhere, 'unlabelled')}) < bool 1e-6" for it in queries]
 
     # The Prometheus operator sets a label `endpoint` of its own, and so the sidecar's becomes `exported_endpoint`.
     scraped_by_operator = metrics.replace('endpoint="', 'endpoint="health",exported_endpoint="')
@@ -53,8 +55,9 @@ def dashboard_tests(metrics):
         "input_series": [
             *series_of(metrics, 'namespace="unlabelled"', power=1),
             *series_of(scraped_by_operator, 'namespace="operator"', power=1),
-            *series_of(metrics, 'namespace="shop", cluster="north"', power=1),
-            *series_of(metrics, 'namespace="shop", cluster="south"', power=3),
+            *series_of(metrics, 'namespace="shop", cluster="north", gossip_sidecar_group="web"', power=1),
+            *series_of(metrics, 'namespace="shop", cluster="north", gossip_sidecar_group="mail"', power=2),
+            *series_of(metrics, 'namespace="shop", cluster="south", gossip_sidecar_group="web"', power=3),
         ],
         "promql_expr_test": [{"expr": it, "eval_time": "5m", "exp_samples": [{"value": 1}]} for it in comparisons],
     }

@@ -30,7 +30,15 @@ promtool_passes() { python3 tests/docs/sites.py "$@" >"$scratch/test.yaml" && pr
 promtool_passes alerts
 check $? "and does so for each cluster by itself"
 promtool_passes dashboard "$scratch/metrics"
-check $? "the dashboard shows the chosen cluster, series without one, and each endpoint under the operator"
+check $? "the dashboard shows the chosen cluster and group, series without one, and each endpoint under the operator"
+python3 tests/docs/timelines.py
+check $? "alerts pass over short outages, and that of a lost map comes and goes in time"
+
+same "$(grep -c 'summary: .*labels.gossip_sidecar_group' deploy/monitoring/alerts.yaml)" "$alerts" "every alert names its group"
+places=$(sed -n 's|^ *runbook: docs/PROBLEMS.md, at "\(.*\)"$|\1|p' deploy/monitoring/alerts.yaml)
+found=$(while read -r place; do grep -m 1 -e "^| $place" -e "^#* $place" docs/PROBLEMS.md; done <<<"$places" | wc -l)
+same "$found" "$alerts" "every alert names a row or heading of docs/PROBLEMS.md"
+same "$(grep -rl --include='*.yaml' --include='*.json' '\${[A-Za-z_]' deploy k8s-deploy.yaml)" '' "Flux finds no variable to substitute"
 
 alert_names() { grep -oE 'GossipSidecar\w+' "$1" | sort -u; }
 same "$(alert_names docs/METRICS.md)" "$(alert_names deploy/monitoring/alerts.yaml)" "docs/METRICS.md explains every alert, and no other"
@@ -40,4 +48,41 @@ awk '/^# TYPE / { print $3 }' "$scratch/metrics" | sort >"$scratch/names"
 used=$(grep -rhoE 'gossip_sidecar_\w+' deploy/monitoring/{alerts.yaml,dashboard.json} docs/METRICS.md docs/internals |
     grep -vx gossip_sidecar_group | sed -E 's/_(bucket|sum|count)$//' | sort -u)
 same "$(comm -23 <(echo "$used") "$scratch/names")" '' "alerts, dashboard and docs use series that exist"
+
+# restart_group SIZE LOST: kills the running nodes together, removes the first LOST volumes, and starts nodes with volumes.
+restart_group() {
+    local node
+    kill -KILL "${pid[@]}"
+    { wait "${pid[@]}"; } 2>/dev/null
+    pid=()
+
+    mapfile -t nodes < <(seq "$1")
+    service=$(seq -s , -f "$net.%g" "$1")
+    for node in "${nodes[@]}"; do
+        [ "$node" -gt "$2" ] || rm -rf "$scratch/volume-$node"
+        mkdir -p "$scratch/volume-$node"
+        : >"$scratch/log-$node"
+        SNAPSHOT_FILE=$scratch/volume-$node/map SNAPSHOT_INTERVAL=10ms start "$node"
+    done
+    for node in "${nodes[@]}"; do eventually "node $node turns ready" grep -q 'ready after' "$scratch/log-$node"; done
+}
+
+scrape_group() {
+    local node
+    rm -f "$scratch/$1"-*
+    for node in "${nodes[@]}"; do fetch "${url[$node]}/metrics" >"$scratch/$1-$node"; done
+}
+
+for scenario in '1 0 silent' '1 1 fires' '3 0 silent' '3 1 silent' '3 3 fires'; do
+    read -r size lost wanted <<<"$scenario"
+    restart_group "$size" "$size"
+    same "$(put_text 1 saved-key value)" 201 "a new group of $size takes a key"
+    for node in "${nodes[@]}"; do eventually "node $node saves it" grep -rqs saved-key "$scratch/volume-$node"; done
+    scrape_group before
+
+    restart_group "$size" "$lost"
+    scrape_group after
+    python3 tests/docs/timelines.py "$scratch" "$wanted"
+    check $? "a group of $size is killed, and loses $lost volumes: GossipSidecarMapLost $wanted"
+done
 finish

@@ -1,0 +1,141 @@
+"""Plays hours and days through the alert rules, and compares which alerts fire when.
+
+Usage: python3 tests/docs/timelines.py                        invented outages and losses
+       python3 tests/docs/timelines.py FOLDER fires|silent    the copies before-* and after-* of real pods' /metrics in the folder
+"""
+
+import json
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+RULES = Path(__file__).resolve().parents[2] / "deploy/monitoring/alerts.yaml"
+HOUR = 60
+DAY = 24 * HOUR
+
+
+def series(metric, values, pod="a", group="shop", **labels):
+    labels |= {"namespace": "eu", "gossip_sidecar_group": group, "pod": pod}
+    selector = ",".join(f'{label}="{value}"' for label, value in labels.items())
+    return {"series": f"gossip_sidecar_{metric}{{{selector}}}", "values": values}
+
+
+def process(pod, start, end, keys, started_empty=(), unscraped=0, group="shop"):
+    """A sample a minute from `start` to `end`. `started_empty` has the minutes of the process's life in which that gauge is 1."""
+    ages = range(unscraped, end - start)
+    columns = {"keys": [keys] * len(ages), "up_seconds": [60 * age for age in ages]}
+    columns["started_empty"] = [int(age in started_empty) for age in ages]
+    gap = ["_"] * (start + unscraped)
+    return [series(name, " ".join(map(str, [*gap, *values, "stale"])), pod, group) for name, values in columns.items()]
+
+
+def restarted(first, second):
+    """The series of a pod in which the second process, given as if it began at 0, follows the first."""
+    return [{**one, "values": one["values"].removesuffix("stale") + two["values"]} for one, two in zip(first, second)]
+
+
+def case(name, input_series, *expectations, interval="1m"):
+    """Each expectation is a minute, a number of minutes before it, and the alert that has fired in that span, if any."""
+    checks = []
+    for minute, span, alert in expectations:
+        query = f'count by (alertname, gossip_sidecar_group) (max_over_time(ALERTS{{alertstate="firing"}}[{span}m]))'
+        samples = [{"labels": f'{{alertname="GossipSidecar{alert}",gossip_sidecar_group="shop"}}', "value": 1}] if alert else []
+        checks.append({"expr": query, "eval_time": f"{minute}m", "exp_samples": samples})
+    return {"name": name, "interval": interval, "input_series": input_series, "promql_expr_test": checks}
+
+
+def never(until):
+    return until, until, None
+
+
+def lost_at(minute):
+    return minute, 1, "MapLost"
+
+
+def losses():
+    always = range(2 * DAY)
+    old = process("old", 0, HOUR, keys=200)
+    morning = 14 * HOUR
+
+    yield case("a day", old + process("new", HOUR, 26 * HOUR, 300, always), lost_at(70), lost_at(24 * HOUR), (25 * HOUR + 5, 1, None))
+    yield case("a weekend off", old + process("new", 3 * DAY, 3 * DAY + 20, 0, always), lost_at(3 * DAY + 10))
+    yield case("Prometheus starts late", old + process("new", HOUR, 3 * HOUR, 0, always, unscraped=HOUR), lost_at(2 * HOUR + 10))
+    yield case("the pod first waits", old + process("new", HOUR, 2 * HOUR, 0, range(15, DAY)), lost_at(HOUR + 25))
+
+    empty = process("new", HOUR, HOUR + 3, 0, always)
+    yield case("a rollout follows", old + empty + process("next", HOUR + 2, morning, 5), lost_at(morning))
+    yield case("the container restarts", old + restarted(empty, process("new", 0, morning, 5)), lost_at(morning))
+
+    first = process("only", 0, HOUR, 200, always)
+    yield case("the only container restarts", restarted(first, process("only", 0, HOUR, 0, always)), never(HOUR), lost_at(70))
+    yield case("a first install", process("new", 0, 25 * HOUR, 300, always), never(25 * HOUR))
+    gap = [{**it, "values": re.sub(r"^(\S+)( \S+){4}", r"\1 _ _ _ _", it["values"])} for it in process("new", 0, HOUR, 9, always)]
+    yield case("a first install, and samples are missing", gap, never(HOUR))
+    yield case("a first install, and a rollout", first + process("next", HOUR, 3 * HOUR, 200), never(3 * HOUR))
+    yield case("beside another group", process("other", 0, HOUR, 9, group="mail") + process("new", 30, HOUR, 9, always), never(HOUR))
+
+    staying = process("old", 0, 3 * HOUR, 200)
+    yield case("a short partition", staying + process("new", HOUR, 2 * HOUR, 0, range(4)), never(3 * HOUR))
+    yield case("a long partition", staying + process("new", HOUR, 2 * HOUR, 0, range(20)), lost_at(70), (3 * HOUR, 95, None))
+
+
+def outages():
+    """Scraped every 15 s. The link is down for 90 s in every 4 minutes, and the writes of that time arrive when it is back."""
+    is_down = [step % 16 >= 10 for step in range(4 * 40)]
+
+    def gauge(up, down):
+        return " ".join(str(down if it else up) for it in is_down)
+
+    def counter(increments):
+        return " ".join(str(sum(increments[: step + 1])) for step in range(len(increments)))
+
+    prompt = [0 if it else 10 for it in is_down]
+    late = [60 if step and step % 16 == 0 else 0 for step in range(len(is_down))]
+    delays = {"2.5": counter(prompt), "10": counter(prompt), "+Inf": counter([sum(both) for both in zip(prompt, late)])}
+    flapping = [
+        series("problem", gauge(0, 1), name="peers_unreachable"),
+        series("peers", "1x160"),
+        series("peers", gauge(1, 0), pod="b"),
+        series("peers_failing", gauge(0, 1)),
+        series("exchanges_total", counter(prompt), opened_by="this", outcome="completed"),
+        *(series("propagation_delay_seconds_bucket", values, le=bound) for bound, values in delays.items()),
+        series("store_bytes", gauge(50, 95)),
+        series("store_max_bytes", "100x160"),
+        series("ready", gauge(1, 0)),
+        series("clock_offset_max_seconds", gauge(0, 60)),
+        series("secret_file_failures_total", counter([int(it) for it in is_down])),
+    ]
+    yield case("short outages", flapping, never(40), interval="15s")
+
+    def writes(group, prompt, total):
+        counts = {"2.5": prompt, "10": total, "+Inf": total}
+        return [series("propagation_delay_seconds_bucket", f"0+{count}x20", group=group, le=bound) for bound, count in counts.items()]
+
+    yield case("a slow group beside a busy one", writes("shop", 0, 12) + writes("mail", 2400, 2400), (10, 1, "SlowPropagation"))
+
+
+def replay(folder, is_lost):
+    def pods(prefix, start):
+        paths = sorted(folder.glob(f"{prefix}-*"))
+        assert paths, f"no {prefix}-* in {folder}"
+        for path in paths:
+            gauges = dict(re.findall(r"^gossip_sidecar_(keys|started_empty) (\d+)$", path.read_text(), re.MULTILINE))
+            yield from process(path.name, start, start + HOUR, gauges["keys"], range(HOUR * int(gauges["started_empty"])))
+
+    return case("real pods", [*pods("before", 0), *pods("after", HOUR)], never(HOUR), lost_at(70) if is_lost else never(2 * HOUR))
+
+
+def run(tests, evaluation_interval):
+    with tempfile.NamedTemporaryFile("w") as file:
+        json.dump({"rule_files": [str(RULES)], "evaluation_interval": evaluation_interval, "tests": list(tests)}, file)
+        file.flush()
+        subprocess.run(["promtool", "test", "rules", file.name], check=True)
+
+
+if sys.argv[1:]:
+    run([replay(Path(sys.argv[1]), sys.argv[2] == "fires")], "5m")
+else:
+    run(losses(), "5m")
+    run(outages(), "15s")
