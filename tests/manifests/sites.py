@@ -7,10 +7,12 @@ The last line is the verdict: "sites: N passed, N failed".
 import re
 
 from application import GROUP_LABEL, folders_for, workload
+from harness import ROOT
 from harness.manifests import (
     init_container,
     kustomize,
     layer,
+    objects_in,
     pod_of,
     render_install,
     selects,
@@ -203,6 +205,13 @@ def test_no_two_groups_share_a_folder():
         volume_names.add(volume["metadata"]["name"])
 
     same("each group has its own volume", len(volume_names), len(groups))
+
+
+def test_a_chart_can_use_a_copy_of_the_volume():
+    """The page for Helm says so."""
+    copy = (ROOT / "deploy/snapshots/node/volume/volume.yaml").read_text().replace("NAMESPACE", "shop").replace("GROUP", "my-shop")
+    rendered = [it for (kind, _), it in render(SWITCHED_OFF, shop()).items() if kind.startswith("PersistentVolume")]
+    same("the copy has what the component renders", objects_in(copy), rendered)
 
 
 def test_folders_need_a_namespace_and_a_pod_on_each_node():

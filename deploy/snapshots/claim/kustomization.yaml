@@ -12,10 +12,9 @@
 # claim.yaml.
 #
 # Common problems
-#   `check` reports snapshot_failing: a new volume often belongs to root, and the sidecar does not run as root. Set `fsGroup: 65532`
-#   in the pod's securityContext. This component does not set fsGroup, since that would also change the group that owns your
-#   application's volumes.
-#   Set fsGroup before the first roll-out: the kubelet does not apply it to a `local` volume that an older pod still has mounted. If
+#   `check` reports snapshot_failing: a new volume often belongs to root, and the sidecar does not run as root. Add ../../fs-group.
+#   It is a separate component, since fsGroup also changes the group that owns your application's volumes.
+#   Add it before the first roll-out: the kubelet does not apply fsGroup to a `local` volume that an older pod still has mounted. If
 #   pods are already running, `chown 65532` the volume's folder on the node instead, and then run `kubectl rollout restart`. The map
 #   survives this repair.
 #   `kubectl delete -k` deletes the claim. Most storage classes then delete the volume, and the map is lost.

@@ -1,4 +1,4 @@
-# Internal: the part that deploy/snapshots and deploy/snapshots/claim share. Each of those components adds its own volume.
+# Internal: the part that deploy/snapshots and its variants claim and node share. Each of those components adds its own volume.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

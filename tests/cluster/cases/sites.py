@@ -286,7 +286,7 @@ def survive_shutdown_in_turn(group, boot_order):
     new = {"marker/changed": "new", "marker/added": "new"}
 
     group.await_listing()
-    group.sidecar("del", "marker/added", "--replicas", "ready")
+    group.sidecar("del", "--prefix", "marker/", "--replicas", "ready")
     for key, value in old.items():
         group.sidecar("put", key, value, "--replicas", "ready")
 
