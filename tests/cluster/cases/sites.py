@@ -286,9 +286,9 @@ def survive_shutdown_in_turn(group, boot_order):
     new = {"marker/changed": "new", "marker/added": "new"}
 
     group.await_listing()
-    group.sidecar("del", "--prefix", "marker/", "--replicas", "ready")
-    for key, value in old.items():
+    for key, value in (new | old).items():
         group.sidecar("put", key, value, "--replicas", "ready")
+    group.sidecar("del", "marker/added", "--replicas", "ready")
 
     old_names = pod_names(group)
     shut_down(group, [first])
