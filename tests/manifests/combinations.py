@@ -125,7 +125,7 @@ def test_the_memory_limits_suffice():
         return int(init_container(deployment)["resources"]["limits"]["memory"].removesuffix("Mi")), int(needed)
 
     # As its comment says.
-    defaults_without_limit = re.sub(r".*# delete if an earlier patch has a higher limit\n", "", DEFAULTS)
+    defaults_without_limit = re.sub(r".*# delete if another patch has a higher limit\n", "", DEFAULTS)
 
     for kustomization in [README, *(it for it in blocks("docs/EDGE.md", "yaml"))]:
         for patches in [[LARGER_MAP], [DEFAULTS], [DEFAULTS, LARGER_MAP], [LARGER_MAP, defaults_without_limit]]:

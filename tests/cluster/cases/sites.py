@@ -398,6 +398,19 @@ def a_site_of_one_node(group):
     survive_death_of_only_node_on_network_volume(group)
 
 
+def remove_folders_and_install_again(group):
+    old_writers = writers(group)
+    group.scale(0)
+    group.shell(block("docs/KUBERNETES.md", "my-shop-gossip-node").replace(".shop.", f".{group.namespace}."))
+
+    for node in group.rack.nodes:
+        node.run("rm", "-r", pages_folder(group))
+        make_folder(group, node)
+
+    group.apply()
+    check_new_map(group, old_writers)
+
+
 def survive_all_but_a_shutdown(group):
     survive_rolling_update(group)
     survive_sidecar_crash(group)
@@ -424,6 +437,8 @@ def a_site_with_folders(group):
     install_site(group)
     move_to_folders(group)
     survive_all_but_a_shutdown(group)
+
+    remove_folders_and_install_again(group)
 
 
 @case("site-night-of-two", dns_cache=True, nodes=2)
