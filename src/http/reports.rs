@@ -64,8 +64,8 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
     Response { room, lacks_map, started_empty_secs, ..Response::text(body, format) }
 }
 
-fn note_on_room(node: &Node) -> Option<String> {
-    room::describe_if_nearly_full(&node.store(), wall_time())
+fn note_on_room(node: &Node) -> Option<Box<str>> {
+    room::describe_if_nearly_full(&node.store(), wall_time()).map(String::into_boxed_str)
 }
 
 pub fn metrics(node: &Node) -> Response {
