@@ -66,9 +66,11 @@ fn every_format_is_read() {
 fn it_fails_as_import_does() {
     let node = Node::alone(&[]);
     let cut_off = format!("{RECORD}{}", &RECORD[..15]);
+    let long_array = format!("[{}{RECORD}]", RECORD.replace('\n', ",").repeat(400_000));
 
     for (options, input, code) in [
         (&[][..], cut_off.as_bytes(), 2),
+        (&[], long_array.as_bytes(), 2),
         (&[], b"a=1\n", 2),
         (&[], b"{\"key\":\"\xff\"}\n", 2),
         (&["--from", "etcd"], RECORD.as_bytes(), 2),
@@ -89,6 +91,9 @@ fn it_fails_as_import_does() {
 fn only_the_limits_of_every_sidecar_are_checked() {
     let with_key_of = |bytes| format!("{{\"key\":\"{}\",\"value\":1}}\n", "k".repeat(bytes));
     assert_notes(&dry_run(&[], with_key_of(65_536).as_bytes()), &["would import 1 key"]);
+
+    let large = format!("{{\"key\":\"a\",\"value\":\"{}\"}}\n", "v".repeat(9_000_000));
+    assert_notes(&dry_run(&[], large.as_bytes()), &["would import 1 key"]);
 
     let output = dry_run(&[], with_key_of(65_537).as_bytes());
     assert_eq!(output.status.code(), Some(1));

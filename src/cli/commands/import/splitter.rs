@@ -124,8 +124,13 @@ impl<'a> Splitter<'a> {
             return Ok(LineEnd::Reached);
         }
 
-        let max_value_bytes =
-            self.client.map_or(Ok(MAX_VALUE_BYTES), ApiClient::max_value_bytes)?;
+        // In a dry run a value may be as long as any sidecar allows. That must not raise the limit
+        // for a line of many keys, which `import` would then refuse.
+        let max_value_bytes = match self.client {
+            Some(client) => client.max_value_bytes()?,
+            None if is_unfinished_record(&String::from_utf8_lossy(line)) => MAX_VALUE_BYTES,
+            None => 0,
+        };
         while may_be_acceptable_record(line, max_value_bytes) {
             if !self.extend_line(line)? {
                 return Ok(LineEnd::Reached);
