@@ -148,6 +148,10 @@ done
 step 2
 step 4
 same "$(in_pod export)" "$backed_up" "the whole file restores exactly the backup"
+
+in_pod del --all
+step 4
+same "$(in_pod export)" "$backed_up" "also into a map that is empty, as after a loss"
 stop 1
 
 # restore_beside COUNT: a map of 1 MiB has so many keys, and the backup as many others. Prints whether the page's sum allows the
