@@ -52,7 +52,7 @@ same "$(comm -23 <(echo "$used") "$scratch/names")" '' "alerts, dashboard and do
 # restart_group SIZE LOST: kills the running nodes together, removes the first LOST volumes, and starts nodes with volumes.
 restart_group() {
     local node
-    { kill -KILL "${pid[@]}" && wait; } 2>/dev/null
+    { kill -KILL "${pid[@]}" && wait "${pid[@]}"; } 2>/dev/null
     pid=()
 
     mapfile -t nodes < <(seq "$1")
