@@ -499,6 +499,7 @@ def command_line(binary, place, on_socket=False):
             # Corrected since 0.3.0: a default that becomes an ordinary value is named.
             err = re.sub(rb'.*"g" was a default.*\n|; 1 key had only a default.*', b"", err)
             err = re.sub(rb"gossip-sidecar: (imported|deleted) \d+ keys?\n", b"", err)  # a count is no complaint
+            err = re.sub(rb"gossip-sidecar: the map began empty .*\n", b"", err)  # nor is this note of `check`
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
             # The tombstones that `du` counts are those of the whole map, of which some expire.
             out = re.sub(rb' +\d+ +\d+(?=  deleted keys)|(?<="deleted":)\{"keys":\d+,"bytes":\d+\}', b"X", out)

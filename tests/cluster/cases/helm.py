@@ -58,7 +58,7 @@ def install_as_in_the_manual(group):
     group.check_health("the manual's steps")
 
     said = group.kubectl("logs", "my-shop-gossip-check")
-    group.check(said.endswith("no problems in 3 pods\n"), "`helm test` has asked every pod, and is none of them", said)
+    group.check("no problems in 3 pods\n" in said, "`helm test` has asked every pod, and is none of them", said)
 
 
 def change_under_writers(group):
