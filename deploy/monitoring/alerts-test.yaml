@@ -225,7 +225,7 @@ tests:
             exp_annotations:
               summary: "eu/shop: a caught a panic"
               description: "That is a bug. It went on; its log has the place."
-              runbook: docs/PROBLEMS.md, at "Symptoms and cures"
+              runbook: docs/PROBLEMS.md, at "The sidecar has survived a bug"
   - interval: 30s
     name: GossipSidecarPanicked stays silent
     input_series:

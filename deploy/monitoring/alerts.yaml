@@ -117,4 +117,4 @@ groups:
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} caught a panic"
           description: That is a bug. It went on; its log has the place.
-          runbook: docs/PROBLEMS.md, at "Symptoms and cures"
+          runbook: docs/PROBLEMS.md, at "The sidecar has survived a bug"
