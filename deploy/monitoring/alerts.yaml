@@ -10,11 +10,19 @@ groups:
       # alive when the pod is replaced, which `keep_firing_for` would do only from Prometheus 2.42 on.
       # - The first subquery gives the time of the start. That is up to 300 s too late, since Prometheus uses a sample for so long.
       # - The alert ends if the gauge returns to 0 because older keys have turned up, but not because the container has restarted.
+      #   The second subquery tells the two apart, even if a restart follows.
       - alert: GossipSidecarMapLost
         expr: >-
           max by (cluster, namespace, gossip_sidecar_group) (
             max_over_time((time() - gossip_sidecar_up_seconds and gossip_sidecar_started_empty == 1)[1d:1m])
-            and (last_over_time(gossip_sidecar_started_empty[1d]) == 1 or resets(gossip_sidecar_up_seconds[1d]) > 0)
+            and (
+              last_over_time(gossip_sidecar_started_empty[1d]) == 1
+              or resets(gossip_sidecar_up_seconds[1d]) > 0
+              unless max_over_time((
+                gossip_sidecar_started_empty < gossip_sidecar_started_empty offset 1m
+                and gossip_sidecar_up_seconds > gossip_sidecar_up_seconds offset 1m
+              )[1d:1m])
+            )
           )
           > time() - 24 * 3600
           > min by (cluster, namespace, gossip_sidecar_group) (min_over_time(timestamp(gossip_sidecar_keys > 0)[4d:5m])) + 300

@@ -80,6 +80,10 @@ def losses():
     yield case("a short partition", staying + process("new", HOUR, 2 * HOUR, 0, range(4)), never(3 * HOUR))
     yield case("a long partition", staying + process("new", HOUR, 2 * HOUR, 0, range(20)), lost_at(70), (3 * HOUR, 95, None))
 
+    healed = process("new", HOUR, 2 * HOUR, 200, range(4))
+    yield case("a short partition, and later a power cut", old + restarted(healed, process("new", 0, HOUR, 200)), never(3 * HOUR))
+    yield case("a short partition, and later a loss", old + restarted(healed, process("new", 0, HOUR, 0, always)), lost_at(2 * HOUR + 10))
+
 
 def outages():
     """Scraped every 15 s. The link is down for 90 s in every 4 minutes, and the writes of that time arrive when it is back."""
