@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
-  name: GROUP-backup
+  name: GROUP-gossip-backup
   labels:
     # Not gossip-sidecar/group, by which overlays patch the snapshots' claim.
     gossip-sidecar/backup-of: GROUP
@@ -22,7 +22,7 @@ spec:
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: GROUP-backup
+  name: GROUP-gossip-backup
   labels:
     gossip-sidecar/backup-of: GROUP
 spec:
@@ -148,4 +148,4 @@ spec:
               securityContext: *restricted
           volumes:
             - {name: gossip-key, secret: {secretName: GROUP-gossip}}
-            - {name: backup, persistentVolumeClaim: {claimName: GROUP-backup}}
+            - {name: backup, persistentVolumeClaim: {claimName: GROUP-gossip-backup}}

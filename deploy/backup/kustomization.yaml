@@ -6,7 +6,7 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# For a Deployment `shop`, this component adds the CronJob shop-backup, and a claim of that name and of the default storage class.
+# For a Deployment `shop`, this component adds the CronJob shop-gossip-backup, and a claim of that name and of the default storage class.
 # docs/OPERATIONS.md shows how to start the first backup, and how to restore one. A workload that joins from another kustomization
 # needs no backup of its own.
 #
@@ -44,7 +44,7 @@ patches:
   # Kubernetes allows 52 characters for a CronJob's name. The test always fails, and kustomize prints its path.
   - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, name: ".{53,}"}
     patch: |-
-      - {op: test, path: /the-component-backup-needs-a-workload-whose-name-has-at-most-45-characters, value: true}
+      - {op: test, path: /the-component-backup-needs-a-workload-whose-name-has-at-most-38-characters, value: true}
 
   # Each field below is copied only if the workload's pod has it. A selector can tell that only of labels, so the spec of that pod
   # stands in for the CronJob's labels.

@@ -33,4 +33,4 @@ spec:
         capabilities: {drop: ["ALL"]}
         seccompProfile: {type: RuntimeDefault}
   volumes:
-    - {name: backup, persistentVolumeClaim: {claimName: GROUP-backup}}
+    - {name: backup, persistentVolumeClaim: {claimName: GROUP-gossip-backup}}

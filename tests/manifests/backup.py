@@ -77,7 +77,7 @@ def check_fits_group(text, objects):
         "settings": [settings_of(job)[it] for it in ["CLUSTER", "PEER_PORT", "SERVICE_DNS_NAME"]],
     }
     expected = {
-        "names": [main["metadata"]["name"] + "-backup"] * 2,
+        "names": [main["metadata"]["name"] + "-gossip-backup"] * 2,
         "namespaces": [main["metadata"].get("namespace")] * 2,
         "claim": claim["metadata"]["name"],
         "key": volume_of(main, "gossip-key"),
@@ -183,9 +183,9 @@ def test_mistakes_fail_the_build():
     check_refused("a StatefulSet without a key", "needs-the-groups-key", layer(queue, ["statefulset", "statefulset/backup"]))
     check_refused("the folder of another kind", "from-the-folder", layer(queue, ["statefulset/sidecar", "backup"]))
 
-    check_refused("a name of 46 characters", "at-most-45-characters", layer([workload(name="a" * 46)], INSTALL))
-    _, cronjob = backup_in(kustomize(layer([workload(name="a" * 45)], INSTALL)))
-    same("a name of 45 gives the longest that a CronJob may have", len(cronjob["metadata"]["name"]), 52)
+    check_refused("a name of 39 characters", "at-most-38-characters", layer([workload(name="a" * 39)], INSTALL))
+    _, cronjob = backup_in(kustomize(layer([workload(name="a" * 38)], INSTALL)))
+    same("a name of 38 gives the longest that a CronJob may have", len(cronjob["metadata"]["name"]), 52)
 
 
 def test_only_the_patch_for_a_larger_map_changes_the_backup():

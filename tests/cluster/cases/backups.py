@@ -13,7 +13,7 @@ from project import yaml_block
 from waits import until
 
 PAGE = "docs/OPERATIONS.md"
-CRONJOB = "my-shop-backup"
+CRONJOB = "my-shop-gossip-backup"
 
 RESTRICTED = {
     "runAsNonRoot": True,
