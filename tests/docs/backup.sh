@@ -157,12 +157,13 @@ stop 1
 # restore_beside COUNT: a map of 1 MiB has so many keys, and the backup as many others. Prints whether the page's sum allows the
 # restore, and whether all keys fit.
 restore_beside() {
-    local sum
+    local sum tombstones
     seq -f '{"key":"old/%g","value":"x"}' "$1" >"$chosen"
     seq -f '{"key":"new/%g","value":"x"}' "$1" | in_pod import
 
     step 3
-    sum=$(($(sed -n 's/.*taking \([0-9]*\) bytes.*/\1/p' said) + $(awk '/total|deleted/ { bytes += $2 } END { print bytes }' said)))
+    tombstones=$(in_pod ls | awk '{ bytes += length + 136 } END { print bytes }')
+    sum=$((tombstones + $(awk '/deleted/ { print $2 }' said) + $(sed -n 's/.*taking \([0-9]*\) bytes.*/\1/p' said)))
     step 4
     echo "$((sum <= 1024 * 1024)) $(($(in_pod ls | wc -l) == $1))"
 }
