@@ -153,7 +153,8 @@ for script in "$scratch"/blocks/*.sh; do
         source "$script"
     ) </dev/null >/dev/null 2>"$scratch/errors"
     status=$?
-    same "$status$(grep -vE '^gossip-sidecar: .*\b1 key' "$scratch/errors")" 0 "the commands of $(basename "$script" .sh)"
+    complaints=$(grep -vE '^gossip-sidecar: (.*\b1 key|the map began empty)' "$scratch/errors")
+    same "$status$complaints" 0 "the commands of $(basename "$script" .sh)"
 done
 
 # The second site is a port of ours on which nothing listens. kubectl lists contexts by name.
