@@ -164,7 +164,7 @@ def a_running_group_with_a_suffix_and_without_a_key_moves_in_place(group):
     create_key(group)
     group.add_component("encryption")
     for mode in ["accept", "send", "require"]:
-        group.customize(**yaml.safe_load(block("docs/ENCRYPTION.md", "value: accept").replace("accept", mode)))
+        group.customize(patches=yaml.safe_load(block("docs/ENCRYPTION.md", "value: accept").replace("accept", mode)))
         group.apply()
         group.check(list(policies(group)) == [group.service], f"in the mode {mode}, the old policy is there", policies(group))
 

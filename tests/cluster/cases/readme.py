@@ -142,7 +142,7 @@ def the_removal_leaves_the_export_and_the_application(group):
     run_on_schedule(group, supplied_job(group)[0])
 
     page = (ROOT / "docs/KUBERNETES.md").read_text().partition("## Remove it")[2]
-    export, removal, last_step, _ = [it for it in blocks("docs/KUBERNETES.md", "sh") if it in page]
+    export, removal, last_step, *_ = [it for it in blocks("docs/KUBERNETES.md", "sh") if it in page]
 
     group.paste(export)
     exported = parse_export((group.folder / "../last-map.ndjson").read_text())

@@ -270,7 +270,7 @@ def a_user_that_the_cluster_assigns(group):
     group.add_component("encryption")
     group.add_component("snapshots")
     add_mirror(group)
-    group.customize(**yaml.safe_load(block("deploy/README.md", "runAsUser: null").replace("# - ", "- ")))
+    group.customize(patches=yaml.safe_load(block("deploy/README.md", "runAsUser: null").replace("# - ", "- ")))
     group.install()
 
     contexts = [it.get("securityContext", {}) for it in group.pods()[0]["spec"]["initContainers"]]
