@@ -243,7 +243,8 @@ def shut_down(group, nodes):
         node.power_off()
 
     stopped = {name for name in names if any("SIGTERM" in line for line in logs.lines(group.namespace, name))}
-    group.check(len(stopped) == len(nodes), f"an orderly shutdown of {len(nodes)} nodes: each sidecar got SIGTERM", stopped)
+    is_complete = stopped == names and len(names) == len(nodes)
+    group.check(is_complete, f"an orderly shutdown of {len(nodes)} nodes: each sidecar got SIGTERM", stopped)
 
 
 def delete_ended_pods(group):

@@ -3,7 +3,7 @@
 //! A problem that stale DNS answers could explain is only *pending* at first. It *counts* once it
 //! has outlasted `DNS_CACHE_TIME`.
 
-use super::{Scratch, assert_fails, run_client, stderr, stdout};
+use super::{Scratch, assert_fails, check_new_group, run_client, stderr, stdout};
 use crate::support::{
     Client, Cluster, HANG_LIMIT, Node, binary_path, clean_command, eventually, free_port,
     fresh_ips, run, same, skip, wait_until,
@@ -74,7 +74,7 @@ fn a_healthy_group_has_no_problems() {
     for node in &Cluster::start(2, &[]).nodes {
         assert_recovers(node);
         eventually("nothing is pending", || same(node.problems(), "".into()));
-        assert_eq!(stdout(&run_client(node, &["check"], b"")), "no problems\n");
+        assert_eq!(check_new_group(node), (Some(0), "no problems\n".into(), String::new()));
     }
 }
 
@@ -107,9 +107,7 @@ fn a_pod_with_the_map_does_not_mention_a_peer_that_has_only_just_left() {
 
     let node = &cluster.nodes[0];
     wait_until("the problem is pending", || node.problems().starts_with("# peers_unreachable"));
-    let output = run_client(node, &["check"], b"");
-    assert_eq!(stdout(&output), "no problems\n");
-    assert!(!stderr(&output).contains("for now"), "{output:?}");
+    assert_eq!(check_new_group(node), (Some(0), "no problems\n".into(), String::new()));
 }
 
 /// All calls here come from loopback, as they do from the proxy of a mesh.

@@ -46,6 +46,15 @@ fn stdout_of(node: &Node, arguments: &[&str]) -> String {
     stdout(&output)
 }
 
+/// The exit code, standard output and standard error of `check`. Every group here is new, so the
+/// note that its map began empty is left out.
+fn check_new_group(node: &Node) -> (Option<i32>, String, String) {
+    let output = run_client(node, &["check"], b"");
+    let notes = stderr(&output);
+    let notes = notes.split_inclusive('\n').filter(|line| !line.contains("the map began empty"));
+    (output.status.code(), stdout(&output), notes.collect())
+}
+
 /// Starts a command with all three streams piped.
 fn spawn(node: &Node, arguments: &[&str]) -> Child {
     let mut command = binary();

@@ -1,6 +1,6 @@
 //! What a map that lacks room says, and whether its advice works.
 
-use super::{run_client, stderr, stdout};
+use super::{check_new_group, run_client, stderr, stdout};
 use crate::support::{Cluster, KIB, Node, eventually, same};
 
 const LIMIT: (&str, &str) = ("MAX_STORE_BYTES", "100KiB");
@@ -102,7 +102,8 @@ fn a_nearly_full_map_is_a_note_on_every_pod_and_a_refusal_is_logged() {
     let [writer, other] = &cluster.nodes[..] else { unreachable!() };
     writer.write("first", vec![b'x'; 89 * KIB]);
     cluster.wait_for_agreement();
-    assert!(!stderr(&run_client(other, &["check"], b"")).contains("nearly full"));
+    let (_, _, notes) = check_new_group(other);
+    assert_eq!(notes, "");
 
     writer.write("second", vec![b'x'; KIB]);
     cluster.wait_for_agreement();
