@@ -2,7 +2,9 @@
 
 import yaml
 from harness import ROOT
+from harness.manifests import pod_of
 from harness.pages import blocks
+from harness.report import check
 
 PAGES = ["README.md", *sorted(ROOT.glob("docs/**/*.md")), "deploy/README.md"]
 COMPONENT_FOR = {"Deployment": "component", "StatefulSet": "statefulset", "DaemonSet": "daemonset"}
@@ -27,6 +29,17 @@ def workload(kind="Deployment", name="shop", **metadata):
         "metadata": {"name": name, **metadata},
         "spec": {"template": {"metadata": {"labels": {"app": name}}, "spec": pod}},
     }
+
+
+def shop(name="my-shop", metadata=None, **pod_fields):
+    deployment = workload(name=name, **(metadata or {}))
+    deployment["spec"]["selector"] = {"matchLabels": {"app": name}}
+    pod_of(deployment)["spec"].update(pod_fields)
+    return deployment
+
+
+def check_refusal(text, done, words):
+    check(done.returncode != 0 and words in done.stderr, f"{text} fails the build", done.stderr)
 
 
 def folders_for(kind, *parts):

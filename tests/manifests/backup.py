@@ -12,8 +12,10 @@ import yaml
 from application import (
     COMPONENT_FOR,
     GROUP_LABEL,
+    check_refusal,
     documented_patches,
     folders_for,
+    shop,
     workload,
 )
 from harness import ROOT
@@ -34,13 +36,6 @@ INSTALL = ["sidecar", "backup"]
 IMAGES = [{"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar", "newTag": "9"}]
 BACKUP_LABEL = "gossip-sidecar/backup-of"
 OLDEST_KUBERNETES = "1.29"
-
-
-def shop(**pod_fields):
-    deployment = workload(name="my-shop")
-    deployment["spec"]["selector"] = {"matchLabels": {"app": "my-shop"}}
-    pod_of(deployment)["spec"].update(pod_fields)
-    return deployment
 
 
 def is_of_backup(document):
@@ -85,11 +80,6 @@ def check_fits_group(text, objects):
         "settings": [settings_of(main)["CLUSTER"], settings_of(main)["PEER_PORT"], service["metadata"]["name"]],
     }
     same(f"{text}: the backup fits the group", found, expected)
-
-
-def check_refused(text, words, *layers):
-    done = try_to_kustomize(*layers)
-    check(done.returncode != 0 and words in done.stderr, f"{text} fails the build", done.stderr)
 
 
 def test_each_kind_gets_a_backup_and_stays_as_it_was():
@@ -177,20 +167,21 @@ def test_the_pod_pulls_and_runs_where_the_workload_does():
 
 def test_mistakes_fail_the_build():
     for components in [["backup"], ["component", "ready", "backup"], ["backup", "sidecar"]]:
-        check_refused(f"the list {components}", "needs-the-groups-key", layer([shop()], components))
+        check_refusal(f"the list {components}", try_to_kustomize(layer([shop()], components)), "needs-the-groups-key")
 
     queue = [workload("StatefulSet")]
-    check_refused("a StatefulSet without a key", "needs-the-groups-key", layer(queue, ["statefulset", "statefulset/backup"]))
-    check_refused("the folder of another kind", "from-the-folder", layer(queue, ["statefulset/sidecar", "backup"]))
+    done = try_to_kustomize(layer(queue, ["statefulset", "statefulset/backup"]))
+    check_refusal("a StatefulSet without a key", done, "needs-the-groups-key")
+    check_refusal("the folder of another kind", try_to_kustomize(layer(queue, ["statefulset/sidecar", "backup"])), "from-the-folder")
 
-    check_refused("a name of 39 characters", "at-most-38-characters", layer([workload(name="a" * 39)], INSTALL))
+    check_refusal("a name of 39 characters", try_to_kustomize(layer([workload(name="a" * 39)], INSTALL)), "at-most-38-characters")
     _, cronjob = backup_in(kustomize(layer([workload(name="a" * 38)], INSTALL)))
     same("a name of 38 gives the longest that a CronJob may have", len(cronjob["metadata"]["name"]), 52)
 
 
 def test_only_the_patch_for_a_larger_map_changes_the_backup():
     components = [*INSTALL, "mirror", "one-per-node", "snapshots/node"]
-    application = [shop() | {"metadata": {"name": "my-shop", "namespace": "prod"}}]
+    application = [shop(metadata={"namespace": "prod"})]
     unpatched = backup_in(kustomize(layer(application, components)))
 
     for patches in documented_patches("target"):

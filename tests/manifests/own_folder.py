@@ -5,7 +5,7 @@ The last line is the verdict: "own-folder: N passed, N failed".
 """
 
 import yaml
-from application import GROUP_LABEL, documented_patches, workload
+from application import GROUP_LABEL, documented_patches, shop, workload
 from harness import ROOT
 from harness.manifests import kustomize, layer, pod_of, selects, settings_of
 from harness.pages import block
@@ -20,10 +20,7 @@ def install(**fields):
 
 
 def application():
-    document = workload(name="my-shop")
-    document["spec"]["selector"] = {"matchLabels": {"app": "my-shop"}}
-    pod_of(document)["spec"]["volumes"] = [{"name": it, "persistentVolumeClaim": {"claimName": f"dev-{it}"}} for it in ["uploads", "data"]]
-    return document
+    return shop(volumes=[{"name": it, "persistentVolumeClaim": {"claimName": f"dev-{it}"}} for it in ["uploads", "data"]])
 
 
 def deployment(*layers):

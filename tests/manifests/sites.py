@@ -6,7 +6,7 @@ The last line is the verdict: "sites: N passed, N failed".
 
 import re
 
-from application import GROUP_LABEL, folders_for, workload
+from application import GROUP_LABEL, check_refusal, folders_for, shop, workload
 from harness import ROOT
 from harness.manifests import (
     init_container,
@@ -38,22 +38,12 @@ OWN_TOLERATIONS = [
 SIDECAR_GID = 65532
 
 
-def shop(name="my-shop", metadata=None, **pod_fields):
-    deployment = workload(name=name, **(metadata or {}))
-    pod_of(deployment)["spec"].update(pod_fields)
-    return deployment
-
-
 def render(kustomization, *documents, namespace="shop", **overlay):
     return render_install(kustomization, *documents, namespace=namespace, **overlay)
 
 
 def without_line(kustomization, start):
     return "".join(line for line in kustomization.splitlines(keepends=True) if not line.startswith(start))
-
-
-def check_refusal(text, done, words):
-    check(done.returncode != 0 and words in done.stderr, f"{text} fails the build", done.stderr)
 
 
 def render_pod_spec(kustomization, prefix="", **pod_fields):
@@ -201,7 +191,8 @@ def test_no_two_groups_share_a_folder():
         folder = made.replace("/shop/my-shop", f"/{namespace}/{name}")
         same(f"{name} in {namespace} has the page's folder", volume["spec"]["local"]["path"], folder)
         same("its claim names that volume", claim["spec"]["volumeName"], volume["metadata"]["name"])
-        same("which only that claim can get", [volume["spec"]["claimRef"], claim["metadata"]], [{"namespace": namespace, "name": mounted}] * 2)
+        identity = {"namespace": namespace, "name": mounted}
+        same("which only that claim can get", [volume["spec"]["claimRef"], claim["metadata"]], [identity] * 2)
         volume_names.add(volume["metadata"]["name"])
 
     same("each group has its own volume", len(volume_names), len(groups))
