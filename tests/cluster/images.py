@@ -61,7 +61,6 @@ def make_all(binary, releases):
     shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr", "nc", "wget", "mv", "date"]}
     make(["pause:1"], shell, ["sleep", "inf"], user="65535")
     make(["mesh:1"], shell | {"/mesh": SCRIPTS / "mesh.sh"} | with_libraries("/sbin/ip", shutil.which("ip")), ["/mesh"])
-    make([f"{REGISTRY}/my-backup:1"], shell | {"/gossip-sidecar": binary}, ["sh"])
 
     # The stock image of deploy/backup. Its shell finds the other tools in itself.
     make(["busybox:1.37"], shell | {"/bin/cat": shutil.which("busybox")}, ["sh"])

@@ -109,8 +109,8 @@ def the_manuals_cures_for_an_apply_that_fails(group):
     group.install()
     group.await_jobs()
 
-    program["image"] = "registry.example.com/my-backup:1"
-    program["command"] = ["/gossip-sidecar"]
+    program["image"] = "registry.example.com/my-shop:7"
+    program["command"] = ["/client"]
     group.write("job.yaml", job)
     refusal = group.try_kubectl("apply", "-k", ".").stderr
     group.check("field is immutable" in refusal, "another image for a Job among the resources is refused", refusal)
