@@ -133,11 +133,11 @@ fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 fn check_session(input: &[u8]) {
     let mut choices = Choices { remaining: input };
     let mut buffer = vec![0; MAX_MESSAGE_BYTES];
-    let keys = vec![key(1), key(2)];
+    let keys = [key(1), key(2)];
 
     // Nothing that was not made with a key opens a session. The fuzzer can copy a genuine message
     // from the comparisons below, so this responder has a key that no initiator here uses.
-    assert!(Session::respond(&vec![key(3)], "blue", input, &mut buffer).is_err());
+    assert!(Session::respond(&[key(3)], "blue", input, &mut buffer).is_err());
 
     // The responder does not have key 0.
     let key_number = choices.next() % 3;

@@ -15,7 +15,7 @@
 //! All pods share one key, since any member may write anything anyway, and one Secret is easy to
 //! rotate. Encryption is a layer of the connection, so the core does not see it.
 
-use crate::node::{Key, KeyRing, Primitives};
+use crate::node::{Key, Primitives};
 use snow::params::{
     BaseChoice, CipherChoice, DHChoice, HandshakeChoice, HandshakeModifier, HandshakeModifierList,
     HandshakePattern, HashChoice, NoiseParams,
@@ -85,7 +85,7 @@ impl Session {
     /// Starts a session from a call that one of `keys` opens. Also returns the length of the
     /// call's payload.
     pub fn respond(
-        keys: &KeyRing,
+        keys: &[Key],
         cluster: &str,
         message: &[u8],
         payload: &mut [u8],
@@ -346,7 +346,7 @@ mod tests {
         Ok(payload[..length].to_vec())
     }
 
-    fn respond(keys: &KeyRing, cluster: &str, call: &[u8]) -> Result<(Session, Vec<u8>), Broken> {
+    fn respond(keys: &[Key], cluster: &str, call: &[u8]) -> Result<(Session, Vec<u8>), Broken> {
         let mut payload = vec![0; MAX_MESSAGE_BYTES];
         let (session, length) = Session::respond(keys, cluster, call, &mut payload)?;
         Ok((session, payload[..length].to_vec()))
@@ -356,7 +356,7 @@ mod tests {
     fn pair() -> (Session, Session) {
         let mut initiator = Session::initiate(&key(1), "blue").unwrap();
         let call = encrypt(&mut initiator, b"hello");
-        let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
+        let (mut responder, _) = respond(&[key(1)], "blue", &call).unwrap();
 
         let answer = encrypt(&mut responder, b"");
         assert_eq!(decrypt(&mut initiator, &answer).unwrap(), b"");
@@ -398,8 +398,8 @@ mod tests {
             assert!(respond(&keys, "green", &call).is_err());
         }
 
-        assert!(respond(&vec![key(2), key(3)], "blue", &call).is_err());
-        assert!(respond(&vec![], "blue", &call).is_err());
+        assert!(respond(&[key(2), key(3)], "blue", &call).is_err());
+        assert!(respond(&[], "blue", &call).is_err());
 
         // A call that is reflected to its sender does not pass for the answer.
         assert_eq!(decrypt(&mut initiator, &call), Err(Broken));
@@ -414,11 +414,11 @@ mod tests {
         for bit in 0..8 * call.len() {
             let mut bad = call.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(respond(&vec![key(1)], "blue", &bad).is_err(), "bit {bit}");
+            assert!(respond(&[key(1)], "blue", &bad).is_err(), "bit {bit}");
         }
 
         for length in 0..call.len() {
-            assert!(respond(&vec![key(1)], "blue", &call[..length]).is_err(), "{length} bytes");
+            assert!(respond(&[key(1)], "blue", &call[..length]).is_err(), "{length} bytes");
         }
     }
 
@@ -457,7 +457,7 @@ mod tests {
         let mut other = Session::initiate(&key(1), "blue").unwrap();
         let call = encrypt(&mut caller, b"");
         let _ = encrypt(&mut other, b"");
-        let (mut responder, _) = respond(&vec![key(1)], "blue", &call).unwrap();
+        let (mut responder, _) = respond(&[key(1)], "blue", &call).unwrap();
         let answer = encrypt(&mut responder, b"");
 
         assert_eq!(decrypt(&mut other, &answer), Err(Broken));
@@ -465,7 +465,7 @@ mod tests {
 
         // A replayed call is answered, but the replayed proof does not fit that answer.
         let proof = encrypt(&mut caller, b"");
-        let (mut replayed_to, _) = respond(&vec![key(1)], "blue", &call).unwrap();
+        let (mut replayed_to, _) = respond(&[key(1)], "blue", &call).unwrap();
         let _ = encrypt(&mut replayed_to, b"");
         assert_eq!(decrypt(&mut replayed_to, &proof), Err(Broken));
         assert!(decrypt(&mut responder, &proof).is_ok());

@@ -5,6 +5,7 @@ use snow::params::{CipherChoice, DHChoice, HashChoice};
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use snow::types::{Cipher, Dh, Hash, Random};
 use std::fmt;
+use std::sync::Arc;
 
 const KEY_BYTES: usize = 32;
 
@@ -16,7 +17,7 @@ const TOKEN_FINGERPRINT_BYTES: usize = 2;
 pub struct Key([u8; KEY_BYTES]);
 
 /// The keys of a file. The first encrypts outgoing connections, and all are accepted.
-pub type KeyRing = Vec<Key>;
+pub type KeyRing = Arc<[Key]>;
 
 impl Key {
     /// A key from the operating system's random generator.

@@ -5,7 +5,7 @@
 mod parse;
 mod key;
 
-pub use key::{Key, KeyRing, Primitives, token_fingerprint};
+pub use key::{Key, Primitives, token_fingerprint};
 pub use parse::SecretKind;
 
 use crate::api::Response;
@@ -14,6 +14,7 @@ use crate::config::{Config, ConfigError, KeyMode};
 use crate::node::metrics::{Counter, Metrics};
 use crate::sys::limiter::Limiter;
 use crate::sys::sync::lock;
+use key::KeyRing;
 use parse::{MIN_TOKEN_BYTES, read_secrets};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
@@ -69,15 +70,14 @@ impl Secrets {
 
     /// The current keys, in the order of the file.
     pub fn key_ring(&self) -> KeyRing {
-        let Some(file) = &self.keys else { return Vec::new() };
-        file.secrets().iter().filter_map(|line| Key::from_base64(line)).collect()
+        self.keys.as_ref().map(SecretFile::key_ring).unwrap_or_default()
     }
 
     /// The key for outgoing connections, or `None` if they are plain.
     pub fn outgoing_key(&self) -> Option<Key> {
         match self.key_mode {
             KeyMode::Accept => None,
-            KeyMode::Send | KeyMode::Require => self.key_ring().into_iter().next(),
+            KeyMode::Send | KeyMode::Require => self.key_ring().first().cloned(),
         }
     }
 
@@ -96,11 +96,19 @@ impl Secrets {
 pub struct SecretFile {
     kind: SecretKind,
     path: PathBuf,
-    /// The secrets of the last valid content. Never empty once loaded.
-    secrets: Mutex<Arc<Vec<String>>>,
+    loaded: Mutex<Loaded>,
     /// Whether the last reload failed.
     is_invalid: AtomicBool,
     warnings: Limiter,
+}
+
+/// The last valid content of a file.
+#[derive(Default)]
+struct Loaded {
+    /// Never empty once loaded.
+    secrets: Arc<Vec<String>>,
+    /// The secrets of a key file, decoded in advance, since each push is checked against them.
+    keys: KeyRing,
 }
 
 impl SecretFile {
@@ -108,7 +116,7 @@ impl SecretFile {
         let file = Self {
             kind,
             path: path.to_owned(),
-            secrets: Mutex::default(),
+            loaded: Mutex::default(),
             is_invalid: AtomicBool::new(false),
             warnings: Limiter::new(WARNINGS_A_MINUTE),
         };
@@ -128,7 +136,11 @@ impl SecretFile {
 
     /// The secrets, in the order of the file.
     pub fn secrets(&self) -> Arc<Vec<String>> {
-        lock(&self.secrets).clone()
+        lock(&self.loaded).secrets.clone()
+    }
+
+    fn key_ring(&self) -> KeyRing {
+        lock(&self.loaded).keys.clone()
     }
 
     /// Reads the file again. Returns whether the secrets have changed. An invalid file is reported,
@@ -165,7 +177,13 @@ impl SecretFile {
             log::warn!("{setting}: {warning}; the whole line counts as one token");
         }
 
-        *lock(&self.secrets) = Arc::new(contents.secrets);
+        let keys = match self.kind {
+            SecretKind::Key => {
+                contents.secrets.iter().filter_map(|line| Key::from_base64(line)).collect()
+            }
+            SecretKind::Token | SecretKind::ReadToken => KeyRing::default(),
+        };
+        *lock(&self.loaded) = Loaded { secrets: Arc::new(contents.secrets), keys };
         Ok(true)
     }
 

@@ -119,9 +119,13 @@ fn an_answer_fits_no_call_but_its_own() {
 
     let answer_to = |call: &[u8]| {
         let mut payload = vec![0; MAX_MESSAGE_BYTES];
-        let (mut session, _) =
-            Session::respond(&vec![key.clone()], "default", &call[LENGTH_BYTES..], &mut payload)
-                .expect("it has the key");
+        let (mut session, _) = Session::respond(
+            std::slice::from_ref(&key),
+            "default",
+            &call[LENGTH_BYTES..],
+            &mut payload,
+        )
+        .expect("it has the key");
         let mut frame = vec![0; MAX_FRAME_BYTES];
         let length =
             session.encrypt(b"done 00000009 0 0\n", &mut frame).expect("it is short enough");
