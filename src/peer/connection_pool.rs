@@ -3,10 +3,14 @@
 //! Connections are pooled because a handshake and a thread cost more than an exchange. Pushes and
 //! exchanges share one connection. That saves a thread for each peer, and keeps an exchange from
 //! overtaking pushes and sending the same records again.
+//!
+//! The memory budget pays for a fixed number of links, whose pushes may fill the kernel's buffers.
+//! A group with forwarders needs fewer links. The remainder pays for connections to the other
+//! peers, so that a write which waits for all of them needs no handshake.
 
 use crate::core::exchange::{PushSupport, STALL_MS};
 use crate::core::gossip::LinkStatus;
-use crate::core::push::connections_to_keep;
+use crate::core::push::{connections_to_keep, links_to_keep};
 use crate::core::wire::{Message, WIRE_VERSIONS};
 use crate::node::Key;
 use crate::peer::connection::Connection;
@@ -19,21 +23,29 @@ use std::time::{Duration, Instant};
 /// they do not drop one just as we reuse it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Idle connections to the peers that we push to. `C` is a connection, or a stand-in in tests.
+/// A connection that holds pushes may take as much memory as this many that do not. Each of those
+/// was measured at 10 KiB, with its socket.
+const LINK_WEIGHT: usize = 5;
+
+/// Idle connections, at most one to each peer. `C` is a connection, or a stand-in in tests.
 pub struct ConnectionPool<C> {
     idle: Vec<Idle<C>>,
     capacity: usize,
+    /// The limit on the memory of all connections: see [`LINK_WEIGHT`].
+    max_weight: usize,
 }
 
 struct Idle<C> {
     peer: SocketAddr,
     used_at: Instant,
+    /// Whether pushes were sent since the last exchange, and so may fill the kernel's buffer.
+    holds_pushes: bool,
     connection: C,
 }
 
 impl<C> ConnectionPool<C> {
     pub fn new() -> Self {
-        Self { idle: Vec::new(), capacity: 0 }
+        Self { idle: Vec::new(), capacity: 0, max_weight: 0 }
     }
 
     pub fn count(&self) -> usize {
@@ -43,12 +55,20 @@ impl<C> ConnectionPool<C> {
     /// Closes the connections to all but `peers`, which is sorted.
     pub fn set_peers(&mut self, peers: &[SocketAddr]) {
         self.capacity = connections_to_keep(peers.len());
+        self.max_weight = LINK_WEIGHT * links_to_keep(peers.len());
+
         self.idle.retain(|idle| peers.binary_search(&idle.peer).is_ok());
-        self.idle.truncate(self.capacity);
+        self.close_excess(&|_| false);
     }
 
-    pub fn get(&mut self, peer: SocketAddr) -> Option<&mut C> {
-        let index = self.index_of(peer)?;
+    /// Returns the connection to a peer for sending pushes, and makes room for those.
+    pub fn get_for_pushes(&mut self, peer: SocketAddr) -> Option<&mut C> {
+        let mut index = self.index_of(peer)?;
+        if !self.idle[index].holds_pushes {
+            self.idle[index].holds_pushes = true;
+            self.close_excess(&|_| false);
+            index = self.index_of(peer)?;
+        }
         Some(&mut self.idle[index].connection)
     }
 
@@ -68,8 +88,7 @@ impl<C> ConnectionPool<C> {
         Some(self.idle.remove(index).connection)
     }
 
-    /// Adds a connection. If there is no room, the least recently used one is closed. Connections
-    /// to the peers in our broadcast tree are closed only if no others are left.
+    /// Adds a connection after its exchange.
     pub fn keep(
         &mut self,
         peer: SocketAddr,
@@ -77,16 +96,27 @@ impl<C> ConnectionPool<C> {
         is_in_tree: &dyn Fn(SocketAddr) -> bool,
         now: Instant,
     ) {
-        self.idle.push(Idle { peer, used_at: now, connection });
-        if self.idle.len() <= self.capacity {
-            return;
-        }
+        self.idle.push(Idle { peer, used_at: now, holds_pushes: false, connection });
+        self.close_excess(is_in_tree);
+    }
 
-        let candidates = self.idle.iter().enumerate();
-        let least_useful = candidates.min_by_key(|(_, idle)| (is_in_tree(idle.peer), idle.used_at));
-        if let Some((index, _)) = least_useful {
+    /// Closes the least recently used connections until the rest fit. Those that hold pushes, or
+    /// lead to a peer in our broadcast tree, are closed only if no others are left.
+    fn close_excess(&mut self, is_in_tree: &dyn Fn(SocketAddr) -> bool) {
+        let usefulness =
+            |idle: &Idle<C>| (idle.holds_pushes || is_in_tree(idle.peer), idle.used_at);
+
+        while self.idle.len() > self.capacity || self.weight() > self.max_weight {
+            let candidates = self.idle.iter().enumerate();
+            let Some((index, _)) = candidates.min_by_key(|(_, idle)| usefulness(idle)) else {
+                return;
+            };
             self.idle.remove(index);
         }
+    }
+
+    fn weight(&self) -> usize {
+        self.idle.iter().map(|idle| if idle.holds_pushes { LINK_WEIGHT } else { 1 }).sum()
     }
 
     fn close_timed_out(&mut self, now: Instant) {
@@ -186,7 +216,7 @@ mod tests {
     #[test]
     fn the_least_recently_used_one_outside_the_tree_makes_room() {
         let began = Instant::now();
-        let peers = peers(40);
+        let peers = peers(60);
         let is_in_tree = |peer| peer == peers[0];
         let mut pool = ConnectionPool::new();
         pool.set_peers(&peers);
@@ -202,6 +232,84 @@ mod tests {
         assert_eq!(pool.count(), capacity);
         let left = [0, 1, 2, 3, 20].map(|index| pool.take(peers[index], now));
         assert_eq!(left, [Some(0), Some(1), None, Some(3), Some(20)]);
+    }
+
+    /// A pool with a connection to each peer. The first peer's is the least recently used.
+    fn connected_to(peers: &[SocketAddr]) -> ConnectionPool<()> {
+        let began = Instant::now();
+        let mut pool = ConnectionPool::new();
+        pool.set_peers(peers);
+        for (index, &peer) in peers.iter().enumerate() {
+            pool.keep(peer, (), &|_| false, after(began, index));
+        }
+        pool
+    }
+
+    /// Looks for each link and uses it, as the gossip loop does.
+    fn push_to(pool: &mut ConnectionPool<()>, peers: &[SocketAddr]) {
+        let later = after(Instant::now(), 100);
+        for (index, &peer) in peers.iter().enumerate() {
+            if pool.touch(peer, after(later, index)).is_some() {
+                assert!(pool.get_for_pushes(peer).is_some(), "{peer}");
+            }
+        }
+    }
+
+    fn closed(pool: &ConnectionPool<()>, peers: &[SocketAddr]) -> Vec<usize> {
+        (0..peers.len()).filter(|&index| pool.index_of(peers[index]).is_none()).collect()
+    }
+
+    #[test]
+    fn a_link_to_each_of_sixteen_peers_fits() {
+        let peers = peers(16);
+        let mut pool = connected_to(&peers);
+
+        push_to(&mut pool, &peers);
+        assert_eq!(pool.count(), 16);
+    }
+
+    #[test]
+    fn the_other_connections_make_room_for_links() {
+        let peers = peers(48);
+        let mut pool = connected_to(&peers);
+
+        push_to(&mut pool, &peers[40..]);
+        assert_eq!(pool.count(), 48, "eight forwarders are more than such a group needs");
+
+        push_to(&mut pool, &peers[..1]);
+        assert_eq!(closed(&pool, &peers), [1, 2, 3, 4]);
+    }
+
+    #[test]
+    fn no_more_than_sixteen_connections_hold_pushes() {
+        let peers = peers(24);
+        let mut pool = connected_to(&peers);
+
+        push_to(&mut pool, &peers);
+        assert_eq!(pool.count(), 16);
+    }
+
+    #[test]
+    fn a_connection_holds_no_pushes_after_an_exchange() {
+        let peers = peers(48);
+        let mut pool = connected_to(&peers);
+
+        for &peer in &peers {
+            push_to(&mut pool, &[peer]);
+            pool.take(peer, Instant::now()).unwrap();
+            pool.keep(peer, (), &|_| false, Instant::now());
+        }
+        assert_eq!(pool.count(), peers.len());
+    }
+
+    #[test]
+    fn a_group_that_outgrows_the_pool_keeps_its_links() {
+        let peers = peers(49);
+        let mut pool = connected_to(&peers[..48]);
+        pool.get_for_pushes(peers[0]).unwrap();
+
+        pool.set_peers(&peers);
+        assert_eq!(closed(&pool, &peers[..48]), Vec::from_iter(1..=32));
     }
 
     #[test]

@@ -259,10 +259,11 @@ impl GossipHost for TcpHost {
     }
 
     fn transmit(&mut self, peer: SocketAddr, batch: &Batch) -> Result<(), LinkClosed> {
-        let link = self.connection_pool.get(peer).ok_or(LinkClosed)?;
+        let link = self.connection_pool.get_for_pushes(peer).ok_or(LinkClosed)?;
         let sent = link.connection.send_without_waiting(&batch.bytes, &mut self.frame);
         sent.map_err(|error| self.close_broken(peer, &error))?;
 
+        self.publish_count();
         self.node.metrics.add(Counter::RecordsSent, batch.records);
         Ok(())
     }

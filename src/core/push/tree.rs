@@ -15,6 +15,10 @@ use std::net::{IpAddr, SocketAddr};
 /// Up to this many peers, a writer pushes to each of them directly.
 pub const MAX_DIRECT_PEERS: usize = 16;
 
+/// Up to this many peers, a node keeps a connection to each, since a write may wait for them all.
+/// The connections of a larger group would not fit into the memory budget.
+const MAX_CONNECTED_PEERS: usize = 48;
+
 /// The bits of a port, which count below those of the IP address.
 const PORT_BITS: u8 = 16;
 
@@ -63,12 +67,17 @@ fn group_by_level(own: SocketAddr, peers: &[SocketAddr]) -> Vec<Vec<SocketAddr>>
     levels
 }
 
-/// How many idle connections a node keeps: one per peer in a small cluster, and enough for the
-/// forwarders in a large one.
+/// How many idle connections a node keeps: one per peer in a small cluster, and only as many as
+/// links in a large one.
 pub fn connections_to_keep(peers: usize) -> usize {
+    if peers <= MAX_CONNECTED_PEERS { peers } else { links_to_keep(peers) }
+}
+
+/// How many links a node has memory for: one per peer without a tree, and else one per forwarder.
+pub fn links_to_keep(peers: usize) -> usize {
     // Addresses are not spread evenly, so there may be more than log2 N levels.
     let forwarders = 2 * peers.checked_ilog2().unwrap_or(0) as usize;
-    forwarders.max(MAX_DIRECT_PEERS).min(peers)
+    forwarders.max(MAX_DIRECT_PEERS)
 }
 
 /// The bits in which two addresses differ: those of the IP address, and those of the port.

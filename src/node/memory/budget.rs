@@ -46,7 +46,7 @@ const INCOMING_BYTES: u64 = EXCHANGE_BYTES + INCOMING_BUFFER_BYTES as u64;
 const MIN_INCOMING: u64 = 32;
 const MAX_INCOMING: u64 = 64;
 
-/// Our own calls: those under way, and the pooled connections.
+/// Our own calls: those under way, and the links. Other pooled connections get what the links leave.
 const MAX_OUTGOING: u64 = (MAX_OPENED + MAX_DIRECT_PEERS) as u64;
 const ALL_OUTGOING_BYTES: u64 = MAX_OPENED as u64 * EXCHANGE_BYTES
     + MAX_OUTGOING * (CONNECTION_BYTES + OUTGOING_BUFFER_BYTES as u64);

@@ -151,3 +151,18 @@ fn a_write_for_the_ready_nodes_does_without_a_dead_one_only_if_that_is_not_liste
     assert_refused(&late, 504);
     assert!(all[1..].iter().all(|peer| late.text().contains(peer)), "{late:?}");
 }
+
+#[test]
+fn writes_for_more_nodes_than_get_pushes_directly_open_no_connection() {
+    let cluster = Cluster::start(20, &[]);
+    let writer = &cluster.nodes[0];
+
+    // The first writes open the connections, and a busy machine can make one time out.
+    eventually("three writes in a row find all connections open", || {
+        let opened_before = writer.count("nConnectionsOpened");
+        for _ in 0..3 {
+            assert!(writer.request("PUT", "/map/key?replicas=19&wait=60s", b"v").status < 300);
+        }
+        same(writer.count("nConnectionsOpened"), opened_before)
+    });
+}
