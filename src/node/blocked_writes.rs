@@ -2,7 +2,7 @@
 //! list to wake only the writes that then have enough confirmations.
 
 use super::workers::SessionId;
-use crate::core::gossip::{Members, Replication, SyncPoint};
+use crate::core::gossip::{Awaited, Members, Replication};
 
 #[derive(Default)]
 pub struct BlockedWrites {
@@ -18,9 +18,9 @@ impl BlockedWrites {
         self.writes.retain(|&(other, _)| other != session);
     }
 
-    /// What all the writes together need of the members, so that they share the calls.
-    pub fn sync_point(&self) -> Option<SyncPoint> {
-        self.writes.iter().map(|(_, replication)| replication.sync_point).reduce(SyncPoint::join)
+    /// What all the writes together need of the members.
+    pub fn awaited(&self) -> Option<Awaited> {
+        self.writes.iter().map(|(_, replication)| replication.awaited()).reduce(Awaited::join)
     }
 
     /// The sessions whose writes have all their confirmations.

@@ -6,8 +6,8 @@
 //! finished an exchange. The gossip thread does the remaining work.
 
 use crate::core::gossip::{
-    Call, Effects, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed, LinkStatus,
-    Now, Outcome, Scheduler, SyncPoint,
+    Awaited, Call, Effects, Event, Failure, GossipHost, GossipLoop, GossipState, LinkClosed,
+    LinkStatus, Now, Outcome, Scheduler,
 };
 use crate::core::push::{Batch, Outbox};
 use crate::core::store::Store;
@@ -242,8 +242,8 @@ impl GossipHost for TcpHost {
         action(&mut self.node.state())
     }
 
-    fn awaited(&self) -> Option<SyncPoint> {
-        lock(&self.node.blocked_writes).sync_point()
+    fn awaited(&self) -> Option<Awaited> {
+        lock(&self.node.blocked_writes).awaited()
     }
 
     fn has_link(&mut self, peer: SocketAddr) -> bool {

@@ -174,6 +174,16 @@ mutation "a forwarder that does not respond is waited for" src/core/gossip/sched
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
 mutation "exchanges that take long leave no room" src/core/gossip/schedule/calls.rs \
     'additional().min(MAX_SLOW)' 'additional().min(0)' --test core_tests scheduler::
+mutation "a confirmed write calls two peers at a time" src/core/gossip/membership/confirmations.rs \
+    'ReplicaCount::Ready => usize::MAX' 'ReplicaCount::Ready => 2' --test core_tests round_trips::
+mutation "a drain calls two peers at a time" src/core/gossip/membership/confirmations.rs \
+    'peers: usize::MAX' 'peers: 2' --test core_tests round_trips::
+mutation "a confirmed write reopens its connections" src/core/push/tree.rs \
+    'MAX_CONNECTED_PEERS: usize = 48' 'MAX_CONNECTED_PEERS: usize = 16' --test core_tests round_trips::
+mutation "overlapping calls take the slots of deliveries" src/core/gossip/schedule/calls.rs \
+    '|| call.purpose == Purpose::Overlap' '' --test core_tests scheduler::waiting
+mutation "overlapping calls keep a failed peer uncalled" src/core/gossip/schedule/scheduler.rs \
+    '(borrows, member.is_suspect(),' '(borrows && false, member.is_suspect(),' --test core_tests scheduler::waiting
 mutation "a busy peer has failed" src/core/gossip/schedule/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
 mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/membership/member/call_plan.rs \

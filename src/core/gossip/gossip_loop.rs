@@ -7,7 +7,7 @@
 //! sidecar and the simulator run the same loop.
 
 use super::lifecycle::{LastReplicaSync, Now, Ready};
-use super::membership::{SyncPoint, TableChange};
+use super::membership::{Awaited, TableChange};
 use super::schedule::{
     Action, Event, MIN_TIMEOUT_MS, Scheduler, SyncDemand, schedule_push_fallbacks,
 };
@@ -65,7 +65,7 @@ pub trait GossipHost {
     fn with_state<T>(&mut self, action: impl FnOnce(&mut GossipState) -> T) -> T;
 
     /// What the writes that wait for replicas need of the members, if any write waits.
-    fn awaited(&self) -> Option<SyncPoint>;
+    fn awaited(&self) -> Option<Awaited>;
 
     fn has_link(&mut self, peer: SocketAddr) -> bool;
 
@@ -327,7 +327,7 @@ impl GossipLoop {
         &mut self,
         state: &mut GossipState,
         drained_revision: Option<u64>,
-        awaited: Option<SyncPoint>,
+        awaited: Option<Awaited>,
         now_ms: u64,
     ) {
         let GossipState { members, lifecycle, rejoin, .. } = state;
@@ -339,9 +339,9 @@ impl GossipLoop {
             SyncDemand::None
         };
 
-        let drained = SyncPoint { call: 0, revision: drained_revision.unwrap_or(0) };
-        let sync_point = drained.join(awaited.unwrap_or_default());
-        self.scheduler.set_sync_demand(demand, sync_point, members, now_ms);
+        let by_drain = drained_revision.map(Awaited::of_drain).unwrap_or_default();
+        let by_all = by_drain.join(awaited.unwrap_or_default());
+        self.scheduler.set_sync_demand(demand, by_all, members, now_ms);
     }
 
     fn choose_calls(&mut self, state: &mut GossipState, effects: &mut Effects, now_ms: u64) {

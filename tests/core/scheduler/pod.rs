@@ -5,8 +5,8 @@ use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use fastrand::Rng;
 use gossip_sidecar::internals::core::exchange::{Claimed, Completeness, PushAgreement, Summary};
 use gossip_sidecar::internals::core::gossip::{
-    Action, Discovery, Environment, Event, Failure, Members, NameKind, Outcome, Resolution,
-    Scheduler, SyncDemand, SyncPoint,
+    Action, Awaited, Discovery, Environment, Event, Failure, Members, NameKind, Outcome,
+    Resolution, Scheduler, SyncDemand,
 };
 use gossip_sidecar::internals::core::push::Outbox;
 
@@ -15,7 +15,7 @@ pub struct Pod {
     pub members: Members,
     pub outbox: Outbox,
     pub waiting: SyncDemand,
-    pub awaited_revision: u64,
+    pub awaited: Awaited,
     pub now_ms: u64,
 }
 
@@ -27,7 +27,7 @@ impl Pod {
             members: Members::default(),
             outbox: Outbox::default(),
             waiting: SyncDemand::None,
-            awaited_revision: 0,
+            awaited: Awaited::default(),
             now_ms: 0,
         }
     }
@@ -79,8 +79,7 @@ impl Pod {
         self.update_members();
 
         let Self { scheduler, members, outbox, .. } = self;
-        let sync_point = SyncPoint { call: 0, revision: self.awaited_revision };
-        scheduler.set_sync_demand(self.waiting, sync_point, members, now_ms);
+        scheduler.set_sync_demand(self.waiting, self.awaited, members, now_ms);
         scheduler.step(members, outbox, now_ms)
     }
 

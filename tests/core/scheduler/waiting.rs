@@ -3,8 +3,9 @@
 
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, open_next, peers, sorted, started_pod};
+use crate::simulator::addresses::to_number;
 use gossip_sidecar::internals::core::exchange::{PushAgreement, Summary};
-use gossip_sidecar::internals::core::gossip::{Outcome, SyncDemand};
+use gossip_sidecar::internals::core::gossip::{Action, Outcome, SyncDemand};
 
 fn everyone(count: u32) -> Vec<u32> {
     (1..=count).collect()
@@ -96,11 +97,11 @@ fn without(mut peers: Vec<u32>, left_out: u32) -> Vec<u32> {
 fn a_later_write_has_everyone_called_at_once_unless_their_calls_have_covered_it() {
     let mut pod = familiar_pod(2);
     pod.waiting = SyncDemand::Normal;
-    pod.awaited_revision = 1;
+    pod.awaited.sync_point.revision = 1;
     let [slow, quick] = [(); 2].map(|()| open_next(&mut pod, 50));
 
     // The exchange with the slow peer begins only after the second write.
-    pod.awaited_revision = 2;
+    pod.awaited.sync_point.revision = 2;
     for (peer, revision) in [(quick, 1), (slow, 2)] {
         pod.succeeds_with(
             peer,
@@ -125,6 +126,76 @@ fn everyone_is_called_before_anybody_is_called_again() {
 
     assert_eq!(sorted(calls[..6].to_vec()), everyone(6));
     assert_eq!(sorted(calls[6..].to_vec()), everyone(6));
+}
+
+/// A pod with 20 peers, whose clients wait for so many of them.
+fn waiting_pod(awaited_peers: usize) -> Pod {
+    let mut pod = familiar_pod(20);
+    pod.waiting = SyncDemand::Normal;
+    pod.awaited.peers = awaited_peers;
+    pod
+}
+
+/// Opens all exchanges that are due, and ends none.
+fn open_all(pod: &mut Pod, now_ms: u64) -> Vec<u32> {
+    let mut called = Vec::new();
+    while let Action::Exchange { peer, .. } = pod.next(now_ms) {
+        called.push(to_number(peer));
+    }
+    called
+}
+
+#[test]
+fn as_many_peers_are_called_at_a_time_as_are_awaited_from_two_up_to_six() {
+    for (awaited_peers, calls) in [(0, 2), (1, 2), (2, 2), (3, 3), (6, 6), (usize::MAX, 6)] {
+        assert_eq!(open_all(&mut waiting_pod(awaited_peers), 50).len(), calls, "{awaited_peers}");
+    }
+}
+
+#[test]
+fn overlapping_calls_leave_two_slots_to_deliveries_even_if_none_ends() {
+    let mut pod = waiting_pod(usize::MAX);
+    assert_eq!(open_all(&mut pod, 50).len(), 6);
+    assert!(open_all(&mut pod, 1_000).is_empty(), "all six are slow, and no slot is left for more");
+
+    pod.repair_all();
+    assert_eq!(open_all(&mut pod, 1_001).len(), 2);
+}
+
+#[test]
+fn a_peer_that_has_failed_gets_the_first_borrowed_slot_that_is_given_back() {
+    let mut pod = waiting_pod(usize::MAX);
+    pod.exchange_ended(4, Outcome::Failed, 0);
+
+    // The pause after the failure ends at 1 000 ms.
+    let called = open_all(&mut pod, 990);
+    assert!(called.len() == 6 && !called.contains(&4), "{called:?}");
+
+    pod.exchange_ended(called[5], KNEW_IT, 1_010);
+    assert_eq!(open_all(&mut pod, 1_010), [4]);
+}
+
+#[test]
+fn borrowed_slots_are_not_those_of_the_rounds() {
+    let mut pod = waiting_pod(usize::MAX);
+    let called = open_all(&mut pod, 50);
+
+    // The four calls that have borrowed their slots stay open.
+    pod.waiting = SyncDemand::None;
+    pod.exchange_ended(called[0], KNEW_IT, 51);
+    pod.set_peers(Vec::new(), 51);
+    pod.set_peers(vec![21], 51);
+    assert_eq!(open_all(&mut pod, 51), [21], "the first peers start a round at once");
+}
+
+#[test]
+fn no_slot_is_borrowed_for_an_address_that_has_never_responded() {
+    let mut pod = started_pod(20);
+    pod.waiting = SyncDemand::Normal;
+    pod.awaited.peers = usize::MAX;
+
+    // The peer of the first round has responded, but goes first, and so needs to borrow nothing.
+    assert_eq!(open_all(&mut pod, 50).len(), 2);
 }
 
 #[test]

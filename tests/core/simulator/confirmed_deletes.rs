@@ -4,7 +4,7 @@
 use super::promises::REPLICAS_TIMEOUT_US;
 use super::{Role, Simulator};
 use gossip_sidecar::internals::core::gossip::ReplicaCount::{self, All, AtLeast, Ready};
-use gossip_sidecar::internals::core::gossip::{Deletion, SyncPoint};
+use gossip_sidecar::internals::core::gossip::{Deletion, Replication};
 use gossip_sidecar::internals::core::store::{Entry, UNOBSERVED, Version};
 use std::slice;
 
@@ -28,8 +28,8 @@ struct ValueAtNode {
 }
 
 impl DeleteRequest {
-    pub(super) fn sync_point(&self) -> SyncPoint {
-        self.deletion.replication().sync_point
+    pub(super) fn replication(&self) -> Replication {
+        self.deletion.replication()
     }
 }
 

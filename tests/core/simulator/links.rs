@@ -10,7 +10,7 @@ use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, node_at};
 use gossip_sidecar::internals::core::exchange::{Fresh, PushSupport, SMALL_SEGMENT_BYTES, Summary};
 use gossip_sidecar::internals::core::gossip::{
-    GossipHost, GossipState, LinkClosed, LinkStatus, Now, SyncPoint,
+    Awaited, GossipHost, GossipState, LinkClosed, LinkStatus, Now,
 };
 use gossip_sidecar::internals::core::push::{Batch, PushReader};
 use gossip_sidecar::internals::core::store::Store;
@@ -60,12 +60,11 @@ impl GossipHost for Host<'_> {
         action(&mut self.simulator.nodes[self.node].state)
     }
 
-    fn awaited(&self) -> Option<SyncPoint> {
+    fn awaited(&self) -> Option<Awaited> {
         let life = &self.simulator.nodes[self.node].life;
-        let write =
-            life.awaited.last().map(|write| SyncPoint { call: 0, revision: write.revision });
-        let deletions = life.deletions.iter().map(|request| request.sync_point());
-        deletions.chain(write).reduce(SyncPoint::join)
+        let writes = life.awaited.iter().map(|write| write.replication);
+        let deletions = life.deletions.iter().map(|request| request.replication());
+        writes.chain(deletions).map(|replication| replication.awaited()).reduce(Awaited::join)
     }
 
     fn has_link(&mut self, peer: SocketAddr) -> bool {

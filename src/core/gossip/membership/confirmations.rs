@@ -48,10 +48,39 @@ pub enum ReplicaCount {
     Ready,
 }
 
+/// What the writes that wait, or a drain, need of the members.
+#[derive(Clone, Copy, Default)]
+pub struct Awaited {
+    pub sync_point: SyncPoint,
+    /// The most members whose answers are needed, and so are worth calling at the same time.
+    pub peers: usize,
+}
+
+impl Awaited {
+    /// For a drain, which hands this revision over, and tells every member that we are leaving.
+    pub fn of_drain(revision: u64) -> Self {
+        Self { sync_point: SyncPoint { call: 0, revision }, peers: usize::MAX }
+    }
+
+    /// What satisfies both, so that they share the calls.
+    pub fn join(self, other: Self) -> Self {
+        let sync_point = self.sync_point.join(other.sync_point);
+        Self { sync_point, peers: self.peers.max(other.peers) }
+    }
+}
+
 impl Replication {
     /// For a write that has led to this revision of our store.
     pub fn of_write(wanted: ReplicaCount, revision: u64) -> Self {
         Self { wanted, sync_point: SyncPoint { call: 0, revision }, needs_peer: false }
+    }
+
+    pub fn awaited(self) -> Awaited {
+        let peers = match self.wanted {
+            ReplicaCount::AtLeast(count) => count,
+            ReplicaCount::All | ReplicaCount::Ready => usize::MAX,
+        };
+        Awaited { sync_point: self.sync_point, peers }
     }
 
     pub fn acks(self, members: &Members) -> ReplicaAcks<'_> {

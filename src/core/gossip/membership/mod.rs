@@ -19,7 +19,7 @@ mod transitions;
 mod clock_fault;
 
 pub use clock_fault::{CLOCK_WARNING_MS, ClockFault};
-pub use confirmations::{ReplicaAcks, ReplicaCount, Replication};
+pub use confirmations::{Awaited, ReplicaAcks, ReplicaCount, Replication};
 pub use deletion::Deletion;
 pub use discovery::{Discovery, Environment, NameKind, Resolution, dns_lag_ms};
 pub use group::LargerPod;

@@ -4,6 +4,9 @@
 //! peer. A slow exchange goes on, but frees its slot, so that a few dead peers do not delay the
 //! exchanges with the other peers. A call to a peer that has failed or drained takes no such slot
 //! in the first place, and only a few of those calls are open at a time.
+//!
+//! While a write or a drain waits for many peers, its calls *borrow* the slots for slow exchanges
+//! that no other call wants, so that their round trips overlap.
 
 use crate::core::gossip::membership::{Member, Priority};
 use std::net::SocketAddr;
@@ -89,6 +92,8 @@ pub(super) enum Purpose {
     /// The timer has fired.
     Round,
     Wanted(Priority),
+    /// A write or a drain waits for the peer, and the call borrows a slot.
+    Overlap,
 }
 
 impl OpenCalls {
@@ -140,6 +145,9 @@ impl OpenCalls {
         let in_doubt = self.in_doubt();
 
         match (purpose, Prospect::of(member)) {
+            (Purpose::Overlap, prospect) => {
+                prospect == Prospect::Answers && self.additional() < MAX_SLOW
+            }
             // Calls that may well fail must not crowd out the rounds.
             (Purpose::Wanted(Priority::Spare), _) if !member.is_alive() => self.are_idle(),
             (Purpose::Wanted(Priority::Push), Prospect::Untried) => {
@@ -177,10 +185,14 @@ impl OpenCalls {
         self.open.len() - self.additional().min(MAX_SLOW)
     }
 
-    /// How many exchanges are slow, or are expected to be.
+    /// How many exchanges are slow, are expected to be, or have borrowed the slot of a slow one.
     fn additional(&self) -> usize {
-        let calls = self.open.iter();
-        calls.filter(|call| call.is_slow || call.prospect == Prospect::Unavailable).count()
+        let is_additional = |call: &&OpenCall| {
+            call.is_slow
+                || call.prospect == Prospect::Unavailable
+                || call.purpose == Purpose::Overlap
+        };
+        self.open.iter().filter(is_additional).count()
     }
 
     /// The exchanges that are not slow.

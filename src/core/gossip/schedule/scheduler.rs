@@ -16,7 +16,7 @@ use super::events::{Event, Outcome};
 use super::rounds::Rounds;
 use crate::core::exchange::{ExchangeKind, PushAgreement};
 use crate::core::gossip::membership::{
-    Failure, LOOK_UP_EVERY_MS, Member, Members, Priority, SyncPoint, TableChange, TreeRole,
+    Awaited, Failure, LOOK_UP_EVERY_MS, Member, Members, Priority, SyncPoint, TableChange, TreeRole,
 };
 use crate::core::push::{Delivery, Outbox, branches};
 use fastrand::Rng;
@@ -190,11 +190,11 @@ impl Scheduler {
         })
     }
 
-    /// Records how urgently all members must be asked, and for which call and revision.
+    /// Records how urgently all members must be asked, and for what.
     pub fn set_sync_demand(
         &mut self,
         demand: SyncDemand,
-        sync_point: SyncPoint,
+        awaited: Awaited,
         members: &mut Members,
         now_ms: u64,
     ) {
@@ -203,8 +203,7 @@ impl Scheduler {
             members.discovery.refresh_once(now_ms);
         }
 
-        let asks_anew =
-            self.member_poll.set_demand(demand, sync_point, members.next_call(), now_ms);
+        let asks_anew = self.member_poll.set_demand(demand, awaited, members.next_call(), now_ms);
         if asks_anew && demand == SyncDemand::LastChance {
             members.end_back_offs(now_ms);
         }
@@ -225,9 +224,7 @@ impl Scheduler {
         }
 
         match self.most_wanted(members, outbox, now_ms) {
-            Ok((peer, priority)) => {
-                self.open(peer, Purpose::Wanted(priority), members, outbox, now_ms)
-            }
+            Ok((peer, purpose)) => self.open(peer, purpose, members, outbox, now_ms),
             Err(free_at_ms) => {
                 Action::WaitUntil(self.next_timer_ms(members, outbox).min(free_at_ms))
             }
@@ -236,17 +233,25 @@ impl Scheduler {
 
     /// How urgent a call to this member is. `None` if it has confirmed all that is wanted of it.
     fn priority(&self, member: &Member, members: &Members, now_ms: u64) -> Option<Priority> {
-        // A confirmation counts only if its member has responded after the latest new process did,
-        // since that process may have replaced the member.
-        let is_outdated = member.is_alive() && !members.is_still_there(member);
-        let is_awaited = self.member_poll.demand != SyncDemand::None
-            && (is_outdated || self.member_poll.is_beyond(member.plan.asked()));
         let is_unannounced = now_ms < self.announce_until_ms && member.plan.awaits_first_call();
 
         let join = members.join_awaits(member).then(|| priority_of_join(member));
-        let awaited = is_awaited.then_some(Priority::Soon);
+        let awaited = self.member_poll.awaits(member, members).then_some(Priority::Soon);
         let announcement = is_unannounced.then_some(Priority::Spare);
         member.plan.wanted().max(join).max(awaited).max(announcement)
+    }
+
+    /// As what a call to this member may begin now. `None` if there is no slot for it.
+    fn find_room(&self, member: &Member, members: &Members, priority: Priority) -> Option<Purpose> {
+        let wanted = Purpose::Wanted(priority);
+        if self.calls.has_room_for(member, wanted) {
+            return Some(wanted);
+        }
+
+        let may_overlap = self.calls.on_time().count() < self.member_poll.awaited_peers
+            && self.member_poll.awaits(member, members)
+            && self.calls.has_room_for(member, Purpose::Overlap);
+        may_overlap.then_some(Purpose::Overlap)
     }
 
     /// The member to call now. If there is none, the error says when a back-off or the rate limit
@@ -256,7 +261,7 @@ impl Scheduler {
         members: &Members,
         outbox: &Outbox,
         now_ms: u64,
-    ) -> Result<(SocketAddr, Priority), u64> {
+    ) -> Result<(SocketAddr, Purpose), u64> {
         let has_token = self.spare_tokens.refill(now_ms);
         let token_at_ms = if has_token { now_ms } else { self.spare_tokens.next_at_ms() };
         let (before, after) = members.all().split_at(self.rng.usize(..=members.all().len()));
@@ -264,9 +269,7 @@ impl Scheduler {
         let mut free_at_ms = u64::MAX;
         let due = after.iter().chain(before).filter_map(|member| {
             let priority = self.priority(member, members, now_ms)?;
-            if !self.calls.has_room_for(member, Purpose::Wanted(priority)) {
-                return None;
-            }
+            let purpose = self.find_room(member, members, priority)?;
 
             let limited_until_ms = match priority {
                 Priority::Spare => token_at_ms.max(next_spare_call_ms(member)),
@@ -274,18 +277,20 @@ impl Scheduler {
             };
             let due_ms = member.plan.back_off().until_ms().max(limited_until_ms);
             free_at_ms = free_at_ms.min(due_ms);
-            (now_ms >= due_ms).then_some((member, priority))
+            (now_ms >= due_ms).then_some((member, priority, purpose))
         });
 
-        // Members that do not respond come last, since they may take long to fail.
-        let first = due.min_by_key(|&(member, priority)| {
+        // A slot is borrowed only if no other call wants it. Among the other calls, those to
+        // members that do not respond come last, since they may take long to fail.
+        let first = due.min_by_key(|&(member, priority, purpose)| {
             let place = match priority {
                 Priority::Push => outbox.place(member.address),
                 _ => self.member_poll.place(member.plan.asked()),
             };
-            (member.is_suspect(), Reverse(priority), place, !member.is_alive())
+            let borrows = purpose == Purpose::Overlap;
+            (borrows, member.is_suspect(), Reverse(priority), place, !member.is_alive())
         });
-        first.map(|(member, priority)| (member.address, priority)).ok_or(free_at_ms)
+        first.map(|(member, _, purpose)| (member.address, purpose)).ok_or(free_at_ms)
     }
 
     fn open(
@@ -479,6 +484,8 @@ fn rebuild_tree(members: &Members, outbox: &mut Outbox) {
 struct MemberPoll {
     demand: SyncDemand,
     sync_point: SyncPoint,
+    /// See [`Awaited::peers`].
+    awaited_peers: usize,
     /// The first call since the demand changed, or since the members changed.
     first_call: u64,
     again_at_ms: u64,
@@ -489,12 +496,13 @@ impl MemberPoll {
     fn set_demand(
         &mut self,
         demand: SyncDemand,
-        sync_point: SyncPoint,
+        awaited: Awaited,
         next_call: u64,
         now_ms: u64,
     ) -> bool {
-        debug_assert!(sync_point.call <= next_call, "the next call satisfies any waiter");
-        self.sync_point = self.sync_point.join(sync_point);
+        debug_assert!(awaited.sync_point.call <= next_call, "the next call satisfies any waiter");
+        self.sync_point = self.sync_point.join(awaited.sync_point);
+        self.awaited_peers = awaited.peers;
         if demand != self.demand {
             self.demand = demand;
             self.start_over(next_call);
@@ -512,6 +520,14 @@ impl MemberPoll {
     fn start_over(&mut self, next_call: u64) {
         self.first_call = next_call;
         self.again_at_ms = 0;
+    }
+
+    /// Whether the member has yet to be asked.
+    fn awaits(&self, member: &Member, members: &Members) -> bool {
+        // A confirmation counts only if its member has responded after the latest new process did,
+        // since that process may have replaced the member.
+        let is_outdated = member.is_alive() && !members.is_still_there(member);
+        self.demand != SyncDemand::None && (is_outdated || self.is_beyond(member.plan.asked()))
     }
 
     fn is_beyond(&self, asked: SyncPoint) -> bool {
