@@ -112,6 +112,20 @@ fn a_later_write_has_everyone_called_at_once_unless_their_calls_have_covered_it(
 }
 
 #[test]
+fn after_a_later_write_nobody_is_asked_again_for_200_ms() {
+    let mut pod = familiar_pod(10);
+    pod.waiting = SyncDemand::Normal;
+
+    for (revision, now_ms) in [(1, 50), (2, 200)] {
+        pod.awaited.sync_point.revision = revision;
+        assert_eq!(calls_at(&mut pod, now_ms, |_| KNEW_IT).len(), 10);
+    }
+
+    assert!(calls_until(&mut pod, 200, 399, |_| KNEW_IT).is_empty());
+    assert_eq!(calls_at(&mut pod, 400, |_| KNEW_IT).len(), 10);
+}
+
+#[test]
 fn everyone_is_called_before_anybody_is_called_again() {
     let mut pod = familiar_pod(6);
     pod.waiting = SyncDemand::LastChance;

@@ -501,6 +501,13 @@ impl MemberPoll {
         now_ms: u64,
     ) -> bool {
         debug_assert!(awaited.sync_point.call <= next_call, "the next call satisfies any waiter");
+
+        // A further write has all members asked anyway. To ask them once more would only keep their
+        // connections busy when the next write comes.
+        if demand == SyncDemand::Normal && awaited.sync_point.revision > self.sync_point.revision {
+            self.again_at_ms = now_ms + ASK_AGAIN_MS;
+        }
+
         self.sync_point = self.sync_point.join(awaited.sync_point);
         self.awaited_peers = awaited.peers;
         if demand != self.demand {
