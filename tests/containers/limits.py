@@ -1,5 +1,6 @@
 """The image at the limits of its container: of memory, with maps that are filled to the brim, and of processes."""
 
+import base64
 import collections
 import concurrent.futures
 import os
@@ -28,6 +29,16 @@ def write_at_once(pods, values_each):
     with concurrent.futures.ThreadPoolExecutor(len(pods) * values_each) as pool:
         writes = [pool.submit(pod.request, "PUT", f"/map/{pod.ip}-{number}", MIB_VALUE) for pod in pods for number in range(values_each)]
     return collections.Counter(write.result()[0] for write in writes)
+
+
+def confirm_at_once(pods):
+    """A client of each of these pods overwrites a key ten times, and waits for the ready pods. Returns how often each status came."""
+
+    def keep_writing(number, pod):
+        return [pod.status("PUT", f"/map/{number}?replicas=ready&wait=60s", str(digit) * 100) for digit in range(10)]
+
+    with concurrent.futures.ThreadPoolExecutor(len(pods)) as pool:
+        return collections.Counter(status for statuses in pool.map(keep_writing, range(len(pods)), pods) for status in statuses)
 
 
 def have_settled(pods):
@@ -68,6 +79,27 @@ def test_full_maps_meet():
 
         eventually("full maps meet: not all fits, and some pod says so", lambda: any(pod.stat("full") for pod in pods))
         check_survival("full maps meet", pods, 63)
+
+
+def test_forty_pods_confirm():
+    """Every pod keeps a connection to every other. First all clients write to one pod, and then each to a pod of its own."""
+    with tempfile.NamedTemporaryFile() as key:
+        key.write(base64.b64encode(os.urandom(32)))
+        key.flush()
+        Path(key.name).chmod(0o644)
+
+        encrypted = [f"--volume={key.name}:/key:ro", "--env=GOSSIP_KEY_FILE=/key", "--memory=32m", "--memory-swap=32m"]
+        with group(40, *encrypted) as pods:
+            check(pods[0].fill(str, 100) == 507, "forty pods: the map is full")
+            check_survival("forty pods, filled", pods, pods[0].stat("keys"))
+
+            for name, writers in [("one writer", [pods[0]] * 32), ("32 writers", pods[:32])]:
+                statuses = confirm_at_once(writers)
+                check(set(statuses) == {204}, f"forty pods, {name}: all writes of 32 clients are confirmed", statuses)
+
+            check_survival("forty pods, confirmed", pods, pods[0].stat("keys"))
+            most_mib = max(pod.process_status("VmHWM") for pod in pods) / 1024
+            check(most_mib < 32, f"forty pods: none has held more than {most_mib:.1f} MiB")
 
 
 def test_freed_memory():
