@@ -1,17 +1,12 @@
 """A newcomer fetches a full map over a long distance, with and without a memory limit that makes it bound its sockets' buffers."""
 
 import argparse
-import collections
 import contextlib
-import fcntl
-import os
-import select
-import struct
-import threading
 import time
 from collections.abc import Iterator
 
 import systems
+from delay import distant_hosts
 from network import Host
 from systems import Connection, Processes, turns, wait_until
 
@@ -20,9 +15,6 @@ ONE_WAY_S = 0.025
 LIMITS = {"the manifests' limit": 31, "a limit of 128 MiB": 128, "no limit": None}
 # The keys and the bytes of their values, which nearly fill the manifests' 4 MiB.
 MAPS = {"small values": (19_000, 100), "large values": (4, 1_000_000)}
-
-TUNSETIFF, TUN_WITHOUT_HEADERS = 0x400454CA, 0x1001
-MAX_PACKET_BYTES = 2048
 
 # The sidecar only reads these files, so it behaves as under a real limit. tests/vm has a real one.
 IMITATE_LIMIT = """
@@ -42,8 +34,7 @@ def distance(options: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
 
 def time_to_fetch(binary: str, limit_mib: int | None, keys: int, value_bytes: int) -> float:
     with contextlib.ExitStack() as stack:
-        donor, newcomer = hosts = [Host(stack, f"198.19.9.{number}") for number in (1, 2)]
-        connect_with_delay(stack, donor, newcomer)
+        donor, newcomer = hosts = distant_hosts(stack, 2, ONE_WAY_S)
         processes = stack.enter_context(Processes())
 
         def start(host: Host, ready_timeout: str) -> Connection:
@@ -65,36 +56,3 @@ def time_to_fetch(binary: str, limit_mib: int | None, keys: int, value_bytes: in
 
         assert f"\nkeys={keys}\n".encode() in reader.http("GET", "/stats")[1]
         return seconds
-
-
-def connect_with_delay(stack: contextlib.ExitStack, first: Host, second: Host) -> None:
-    """Passes the packets through this process, since not every kernel has netem."""
-    devices = [open_tunnel(stack, host, other) for host, other in [(first, second), (second, first)]]
-    should_stop = threading.Event()
-    thread = threading.Thread(target=pass_packets, args=[*devices, should_stop])
-    thread.start()
-    stack.callback(thread.join)
-    stack.callback(should_stop.set)
-
-
-def open_tunnel(stack: contextlib.ExitStack, host: Host, other: Host) -> int:
-    with host.entered():
-        device = os.open("/dev/net/tun", os.O_RDWR)
-    stack.callback(os.close, device)
-
-    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", b"far", TUN_WITHOUT_HEADERS))
-    host.ip("link set far txqueuelen 10000 up", f"address add {host.address} peer {other.address} dev far")
-    return device
-
-
-def pass_packets(first: int, second: int, should_stop: threading.Event) -> None:
-    on_their_way: collections.deque[tuple[float, int, bytes]] = collections.deque()
-    while not should_stop.is_set():
-        timeout = max(0, on_their_way[0][0] - time.monotonic()) if on_their_way else 0.1
-        for device in select.select([first, second], [], [], timeout)[0]:
-            receiver = second if device == first else first
-            on_their_way.append((time.monotonic() + ONE_WAY_S, receiver, os.read(device, MAX_PACKET_BYTES)))
-
-        while on_their_way and on_their_way[0][0] <= time.monotonic():
-            _, receiver, packet = on_their_way.popleft()
-            os.write(receiver, packet)

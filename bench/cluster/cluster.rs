@@ -1,11 +1,12 @@
 //! The sidecars that are measured. Each has an address of its own in 127.0.0.0/8.
 
-use crate::harness::http::{Endpoint, Response};
+use crate::harness::http::{Endpoint, Response, request_bytes};
 use crate::harness::listen_settings;
 use crate::harness::process::Process;
 use crate::harness::wait::poll;
 use gossip_sidecar::client::map_target;
 use gossip_sidecar::internals::node::Key;
+use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
@@ -100,6 +101,16 @@ impl Node {
         assert_written(&response.expect("the node responds"));
     }
 
+    /// Requests a feed of the keys with this prefix. The whole response is yet to be read.
+    pub fn open_feed(&self, prefix: &str) -> TcpStream {
+        let target = format!("/map?prefix={prefix}");
+        let request = request_bytes("GET", &target, &[("Accept", "text/event-stream")], &[]);
+
+        let mut feed = self.http.connect().expect("the node listens");
+        feed.write_all(&request).expect("the node reads");
+        feed
+    }
+
     /// A number in `/stats`; 0 if the node does not respond.
     pub fn count(&self, name: &str) -> u64 {
         self.stat(name).and_then(|value| value.parse().ok()).unwrap_or(0)
@@ -108,6 +119,13 @@ impl Node {
     fn stat(&self, name: &str) -> Option<String> {
         self.http.stats()?.remove(name)
     }
+}
+
+/// The number in a line of a feed such as `data: {"key":"k","value":"7",…}`.
+pub fn number_in_event(line: &str) -> Option<usize> {
+    let (_, rest) = line.split_once("\"value\":\"")?;
+    let (value, _) = rest.split_once('"')?;
+    value.parse().ok()
 }
 
 pub fn assert_written(response: &Response) {

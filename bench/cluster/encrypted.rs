@@ -4,7 +4,7 @@
 //! Plain and encrypted nodes take turns, so that a busy machine slows both alike.
 
 use crate::cluster::{Cluster, KeyFile, Node, unused_ips, wait};
-use crate::load::{Load, Sidecars};
+use crate::load::{Load, Sidecars, Watch};
 use crate::samples::Samples;
 use std::net::Ipv4Addr;
 use std::time::Instant;
@@ -46,7 +46,8 @@ fn measure_newcomers(binary: &str, count: usize, key_file: &KeyFile) {
 
 fn measure_writes(binary: &str, rounds: usize, key_file: &KeyFile) {
     let clusters = [None, Some(key_file)].map(|key_file| Cluster::start(binary, 3, 0, key_file));
-    let mut loads = clusters.each_ref().map(|cluster| Load::new(Sidecars::new(cluster)));
+    let mut loads =
+        clusters.each_ref().map(|cluster| Load::new(Sidecars::new(cluster, Watch::LongPoll)));
 
     let mut latencies = [Samples::default(), Samples::default()];
     for _ in 0..rounds {

@@ -6,8 +6,7 @@
 //! each second of records is followed by a second on the shortest route there is: a thread that
 //! reads a number from one socket and writes it to as many sockets as there are feeds.
 
-use crate::cluster::{Cluster, Node, PEER_PORT, endpoint, wait};
-use crate::harness::http::request_bytes;
+use crate::cluster::{Cluster, Node, PEER_PORT, endpoint, number_in_event, wait};
 use crate::samples::{Samples, cpu_time, percent_of_a_core};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -57,12 +56,8 @@ impl Route {
     /// Each number reaches the node as the value of a record, and the readers as an event.
     fn through_node(node: &Node, readers: usize) -> Self {
         let (report, arrivals) = channel();
-        let request =
-            request_bytes("GET", "/map?prefix=k", &[("Accept", "text/event-stream")], &[]);
         for reader in 0..readers {
-            let mut feed = node.http.connect().expect("the node listens");
-            feed.write_all(&request).expect("the node reads");
-            spawn_reader(reader, feed, report.clone(), number_in_event);
+            spawn_reader(reader, node.open_feed("k"), report.clone(), number_in_event);
         }
 
         let peer_address = SocketAddr::new(node.http.address.ip(), PEER_PORT);
@@ -161,13 +156,6 @@ fn send_record(peer: &mut BufReader<TcpStream>, number: usize) {
         let length = peer.read_line(&mut line).expect("the node replies");
         assert!(length > 0, "the node has closed the connection");
     }
-}
-
-/// The number in a line of a feed such as `data: {"key":"k","value":"7",…}`.
-fn number_in_event(line: &str) -> Option<usize> {
-    let (_, rest) = line.split_once("\"value\":\"")?;
-    let (value, _) = rest.split_once('"')?;
-    value.parse().ok()
 }
 
 /// Starts a thread that reports each number that `find_number` finds in a line of the input.

@@ -4,10 +4,12 @@
 //! it has a new number there. The other writes only add load. A write counts as visible on a node
 //! once that node has reported its number or a higher one.
 
-use crate::cluster::{Cluster, assert_written};
+use crate::cluster::{Cluster, assert_written, number_in_event};
 use crate::harness::http::{Connection, Endpoint};
 use crate::harness::process::Process;
 use crate::samples::{Samples, cpu_time};
+use std::io::{BufRead, BufReader};
+use std::net::TcpStream;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
@@ -117,17 +119,27 @@ impl<S: System> Load<S> {
     }
 }
 
-/// A cluster that takes each write at a random node, and is watched by blocking queries.
+/// How a client of a sidecar learns of a write.
+#[derive(Clone, Copy)]
+pub enum Watch {
+    /// The counterpart of a subscription in Redis.
+    Feed,
+    /// A new request after each write.
+    LongPoll,
+}
+
+/// A cluster that takes each write at a random node.
 pub struct Sidecars<'a> {
     cluster: &'a Cluster,
+    watch: Watch,
     /// One for each node.
     connections: Vec<Connection>,
 }
 
 impl<'a> Sidecars<'a> {
-    pub fn new(cluster: &'a Cluster) -> Self {
+    pub fn new(cluster: &'a Cluster, watch: Watch) -> Self {
         let connections = cluster.nodes.iter().map(|node| node.http.open().expect("it listens"));
-        Self { cluster, connections: connections.collect() }
+        Self { cluster, watch, connections: connections.collect() }
     }
 }
 
@@ -141,9 +153,17 @@ impl System for Sidecars<'_> {
 
     fn watch(&self, reports: &Sender<Report>) -> usize {
         for (watcher, node) in self.cluster.nodes.iter().enumerate() {
-            let http = node.http;
             let reports = reports.clone();
-            std::thread::spawn(move || watch_node(http, watcher, &reports));
+            match self.watch {
+                Watch::Feed => {
+                    let feed = node.open_feed(WATCHED_KEY);
+                    std::thread::spawn(move || follow_feed(feed, watcher, &reports));
+                }
+                Watch::LongPoll => {
+                    let http = node.http;
+                    std::thread::spawn(move || keep_polling(http, watcher, &reports));
+                }
+            }
         }
         self.cluster.nodes.len()
     }
@@ -153,8 +173,18 @@ impl System for Sidecars<'_> {
     }
 }
 
+/// Reports each value in a feed of the watched key, until the node ends.
+fn follow_feed(feed: TcpStream, watcher: usize, reports: &Sender<Report>) {
+    for line in BufReader::new(feed).lines().map_while(Result::ok) {
+        let seen_at = Instant::now();
+        if let Some(number) = number_in_event(&line) {
+            let _ = reports.send(Report { watcher, number: number as u64, seen_at });
+        }
+    }
+}
+
 /// Reports each value of the watched key on a node, until the node ends.
-fn watch_node(http: Endpoint, watcher: usize, reports: &Sender<Report>) {
+fn keep_polling(http: Endpoint, watcher: usize, reports: &Sender<Report>) {
     let mut connection = http.open().expect("the node listens");
     let target = format!("/map/{WATCHED_KEY}?wait=30s");
     let mut known_etag: Option<String> = None;

@@ -1,7 +1,7 @@
 //! How long writes take to be on all nodes, at several rates, beside Redis with as many processes.
 
 use crate::cluster::{Cluster, KeyFile};
-use crate::load::{Load, Sidecars, System};
+use crate::load::{Load, Sidecars, System, Watch};
 use crate::redis::Redis;
 use crate::samples::percent_of_a_core;
 use std::time::Instant;
@@ -19,13 +19,19 @@ pub fn measure(binary: &str, rates: &[u64], seconds: u64) {
     let rates = if rates.is_empty() { &DEFAULT_RATES } else { rates };
     let rate_headings: String = rates.iter().map(|rate| format!("{rate:>18}")).collect();
     println!("p50/p99 ms until a write is on all nodes, and CPU a process in % of a core");
-    println!("{:<22}{rate_headings}", "writes a second");
+    println!("{:<24}{rate_headings}", "writes a second");
 
     let key_file = KeyFile::new();
+    let variants = [
+        ("sidecar", None, Watch::Feed),
+        ("sidecar, encrypted", Some(&key_file), Watch::Feed),
+        ("sidecar, long polls", None, Watch::LongPoll),
+    ];
     for size in CLUSTER_SIZES {
-        for (name, key_file) in [("sidecar", None), ("sidecar, encrypted", Some(&key_file))] {
+        for (name, key_file, watch) in variants {
             let cluster = Cluster::start(binary, size, 0, key_file);
-            print_row(&format!("{size} × {name}"), Sidecars::new(&cluster), rates, seconds);
+            let sidecars = Sidecars::new(&cluster, watch);
+            print_row(&format!("{size} × {name}"), sidecars, rates, seconds);
         }
 
         match Redis::start(size) {
@@ -37,7 +43,7 @@ pub fn measure(binary: &str, rates: &[u64], seconds: u64) {
 
 fn print_row(name: &str, system: impl System, rates: &[u64], seconds: u64) {
     let mut load = Load::new(system);
-    let mut row = format!("{name:<22}");
+    let mut row = format!("{name:<24}");
 
     for &rate in rates {
         let began = Instant::now();

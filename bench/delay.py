@@ -1,0 +1,55 @@
+"""Hosts that are far apart. Their packets pass through this process, since not every kernel has netem."""
+
+import collections
+import contextlib
+import fcntl
+import os
+import select
+import socket
+import struct
+import threading
+import time
+
+from network import Host
+
+TUNSETIFF, TUN_WITHOUT_HEADERS = 0x400454CA, 0x1001
+MAX_PACKET_BYTES = 2048
+# Where an IPv4 header has the destination.
+DESTINATION = slice(16, 20)
+
+
+def distant_hosts(stack: contextlib.ExitStack, count: int, one_way_s: float) -> list[Host]:
+    """Each packet between two of them takes `one_way_s`. They last as long as the stack."""
+    hosts = [Host(stack, f"198.19.9.{index + 1}") for index in range(count)]
+    devices = {socket.inet_aton(host.address): open_tunnel(stack, host) for host in hosts}
+
+    should_stop = threading.Event()
+    thread = threading.Thread(target=pass_packets, args=[devices, one_way_s, should_stop])
+    thread.start()
+    stack.callback(thread.join)
+    stack.callback(should_stop.set)
+    return hosts
+
+
+def open_tunnel(stack: contextlib.ExitStack, host: Host) -> int:
+    with host.entered():
+        device = os.open("/dev/net/tun", os.O_RDWR)
+    stack.callback(os.close, device)
+
+    fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH", b"far", TUN_WITHOUT_HEADERS))
+    host.ip("link set far addrgenmode none", "link set far txqueuelen 10000 up", f"address add {host.address}/24 dev far")
+    return device
+
+
+def pass_packets(devices: dict[bytes, int], one_way_s: float, should_stop: threading.Event) -> None:
+    """`devices` has the tunnel of each host by its address."""
+    on_their_way: collections.deque[tuple[float, bytes]] = collections.deque()
+    while not should_stop.is_set():
+        timeout = max(0, on_their_way[0][0] - time.monotonic()) if on_their_way else 0.1
+        for device in select.select(devices.values(), [], [], timeout)[0]:
+            on_their_way.append((time.monotonic() + one_way_s, os.read(device, MAX_PACKET_BYTES)))
+
+        while on_their_way and on_their_way[0][0] <= time.monotonic():
+            _, packet = on_their_way.popleft()
+            if receiver := devices.get(packet[DESTINATION]):
+                os.write(receiver, packet)
