@@ -13,6 +13,7 @@ use crate::core::gossip::LinkStatus;
 use crate::core::push::{connections_to_keep, links_to_keep};
 use crate::core::wire::{Message, WIRE_VERSIONS};
 use crate::node::Key;
+use crate::node::memory::OUTGOING_BUFFER_BYTES;
 use crate::peer::connection::Connection;
 use crate::peer::socket::Polled;
 use std::io::{self, ErrorKind};
@@ -23,16 +24,17 @@ use std::time::{Duration, Instant};
 /// they do not drop one just as we reuse it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A connection that holds pushes may take as much memory as this many that do not. Each of those
-/// was measured at 10 KiB, with its socket.
-const LINK_WEIGHT: usize = 5;
+/// The memory of an idle connection that holds no pushes, with its socket. Measured: 10.5 KiB.
+const IDLE_BYTES: usize = 11 * 1024;
+
+/// Pushes may also fill the kernel's buffer.
+const LINK_BYTES: usize = IDLE_BYTES + OUTGOING_BUFFER_BYTES;
 
 /// Idle connections, at most one to each peer. `C` is a connection, or a stand-in in tests.
 pub struct ConnectionPool<C> {
     idle: Vec<Idle<C>>,
     capacity: usize,
-    /// The limit on the memory of all connections: see [`LINK_WEIGHT`].
-    max_weight: usize,
+    max_bytes: usize,
 }
 
 struct Idle<C> {
@@ -40,12 +42,14 @@ struct Idle<C> {
     used_at: Instant,
     /// Whether pushes were sent since the last exchange, and so may fill the kernel's buffer.
     holds_pushes: bool,
+    /// Whether the peer was in our broadcast tree when the latest exchange with any peer ended.
+    is_in_tree: bool,
     connection: C,
 }
 
 impl<C> ConnectionPool<C> {
     pub fn new() -> Self {
-        Self { idle: Vec::new(), capacity: 0, max_weight: 0 }
+        Self { idle: Vec::new(), capacity: 0, max_bytes: 0 }
     }
 
     pub fn count(&self) -> usize {
@@ -55,10 +59,10 @@ impl<C> ConnectionPool<C> {
     /// Closes the connections to all but `peers`, which is sorted.
     pub fn set_peers(&mut self, peers: &[SocketAddr]) {
         self.capacity = connections_to_keep(peers.len());
-        self.max_weight = LINK_WEIGHT * links_to_keep(peers.len());
+        self.max_bytes = links_to_keep(peers.len()) * LINK_BYTES;
 
         self.idle.retain(|idle| peers.binary_search(&idle.peer).is_ok());
-        self.close_excess(&|_| false);
+        self.close_excess();
     }
 
     /// Returns the connection to a peer for sending pushes, and makes room for those.
@@ -66,7 +70,7 @@ impl<C> ConnectionPool<C> {
         let mut index = self.index_of(peer)?;
         if !self.idle[index].holds_pushes {
             self.idle[index].holds_pushes = true;
-            self.close_excess(&|_| false);
+            self.close_excess();
             index = self.index_of(peer)?;
         }
         Some(&mut self.idle[index].connection)
@@ -96,27 +100,30 @@ impl<C> ConnectionPool<C> {
         is_in_tree: &dyn Fn(SocketAddr) -> bool,
         now: Instant,
     ) {
-        self.idle.push(Idle { peer, used_at: now, holds_pushes: false, connection });
-        self.close_excess(is_in_tree);
+        let added = Idle { peer, used_at: now, holds_pushes: false, is_in_tree: false, connection };
+        self.idle.push(added);
+
+        for idle in &mut self.idle {
+            idle.is_in_tree = is_in_tree(idle.peer);
+        }
+        self.close_excess();
     }
 
     /// Closes the least recently used connections until the rest fit. Those that hold pushes, or
     /// lead to a peer in our broadcast tree, are closed only if no others are left.
-    fn close_excess(&mut self, is_in_tree: &dyn Fn(SocketAddr) -> bool) {
-        let usefulness =
-            |idle: &Idle<C>| (idle.holds_pushes || is_in_tree(idle.peer), idle.used_at);
+    fn close_excess(&mut self) {
+        let usefulness = |idle: &Idle<C>| (idle.holds_pushes || idle.is_in_tree, idle.used_at);
 
-        while self.idle.len() > self.capacity || self.weight() > self.max_weight {
-            let candidates = self.idle.iter().enumerate();
-            let Some((index, _)) = candidates.min_by_key(|(_, idle)| usefulness(idle)) else {
-                return;
-            };
+        while self.idle.len() > self.capacity || self.bytes() > self.max_bytes {
+            let least_useful =
+                self.idle.iter().enumerate().min_by_key(|(_, idle)| usefulness(idle));
+            let Some((index, _)) = least_useful else { return };
             self.idle.remove(index);
         }
     }
 
-    fn weight(&self) -> usize {
-        self.idle.iter().map(|idle| if idle.holds_pushes { LINK_WEIGHT } else { 1 }).sum()
+    fn bytes(&self) -> usize {
+        self.idle.iter().map(|idle| if idle.holds_pushes { LINK_BYTES } else { IDLE_BYTES }).sum()
     }
 
     fn close_timed_out(&mut self, now: Instant) {
@@ -277,7 +284,7 @@ mod tests {
         assert_eq!(pool.count(), 48, "eight forwarders are more than such a group needs");
 
         push_to(&mut pool, &peers[..1]);
-        assert_eq!(closed(&pool, &peers), [1, 2, 3, 4]);
+        assert_eq!(closed(&pool, &peers), [1, 2]);
     }
 
     #[test]
@@ -308,8 +315,12 @@ mod tests {
         let mut pool = connected_to(&peers[..48]);
         pool.get_for_pushes(peers[0]).unwrap();
 
+        // The second peer has become a forwarder, and has got no push yet.
+        pool.take(peers[47], Instant::now()).unwrap();
+        pool.keep(peers[47], (), &|peer| peer == peers[1], after(Instant::now(), 47));
+
         pool.set_peers(&peers);
-        assert_eq!(closed(&pool, &peers[..48]), Vec::from_iter(1..=32));
+        assert_eq!(closed(&pool, &peers[..48]), Vec::from_iter(2..34));
     }
 
     #[test]

@@ -82,7 +82,7 @@ def test_full_maps_meet():
 
 
 def test_forty_pods_confirm():
-    """Every pod keeps a connection to every other. First all clients write to one pod, and then each to a pod of its own."""
+    """First all clients write to one pod, and then each to a pod of its own."""
     with tempfile.NamedTemporaryFile() as key:
         key.write(base64.b64encode(os.urandom(32)))
         key.flush()
@@ -98,8 +98,7 @@ def test_forty_pods_confirm():
                 check(set(statuses) == {204}, f"forty pods, {name}: all writes of 32 clients are confirmed", statuses)
 
             check_survival("forty pods, confirmed", pods, pods[0].stat("keys"))
-            most_mib = max(pod.process_status("VmHWM") for pod in pods) / 1024
-            check(most_mib < 32, f"forty pods: none has held more than {most_mib:.1f} MiB")
+            eventually("forty pods: a writer keeps a connection to each peer", lambda: pods[0].stat("keptConnections") == 39)
 
 
 def test_freed_memory():

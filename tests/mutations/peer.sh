@@ -17,6 +17,6 @@ mutation "a handshake that ends early shows a slow link" src/peer/responder.rs \
     '!closes_promptly(tcp)' '(!closes_promptly(tcp) || true)' --lib responder::
 mutation "a link makes room like any idle connection" src/peer/admission.rs \
     'occupant.has_carried_push = true' 'occupant.has_carried_push = false' --lib peer::admission::
-mutation "pushes take no memory" src/peer/connection_pool.rs '{ LINK_WEIGHT } else' '{ 1 } else' --lib pool::
+mutation "pushes take no memory" src/peer/connection_pool.rs '{ LINK_BYTES } else' '{ IDLE_BYTES } else' --lib pool::
 mutation "a connection that holds pushes is closed like any other" src/peer/connection_pool.rs \
-    'idle.holds_pushes || is_in_tree' 'is_in_tree' --lib pool::
+    'idle.holds_pushes || idle.is_in_tree' 'idle.is_in_tree' --lib pool::

@@ -339,9 +339,9 @@ impl GossipLoop {
             SyncDemand::None
         };
 
-        let by_drain = drained_revision.map(Awaited::of_drain).unwrap_or_default();
-        let by_all = by_drain.join(awaited.unwrap_or_default());
-        self.scheduler.set_sync_demand(demand, by_all, members, now_ms);
+        let awaited_by_drain = drained_revision.map(Awaited::of_drain).unwrap_or_default();
+        let awaited = awaited_by_drain.join(awaited.unwrap_or_default());
+        self.scheduler.set_sync_demand(demand, awaited, members, now_ms);
     }
 
     fn choose_calls(&mut self, state: &mut GossipState, effects: &mut Effects, now_ms: u64) {

@@ -73,7 +73,7 @@ pub fn connections_to_keep(peers: usize) -> usize {
     if peers <= MAX_CONNECTED_PEERS { peers } else { links_to_keep(peers) }
 }
 
-/// How many links a node has memory for: one per peer without a tree, and else one per forwarder.
+/// How many links a node has memory for: enough for pushing to each peer, or to each forwarder.
 pub fn links_to_keep(peers: usize) -> usize {
     // Addresses are not spread evenly, so there may be more than log2 N levels.
     let forwarders = 2 * peers.checked_ilog2().unwrap_or(0) as usize;

@@ -136,7 +136,7 @@ impl Stream {
         })
     }
 
-    /// The time until a new node has joined, and so gets node 0's confirmed writes.
+    /// The time from a new node's start until node 0 has completed an exchange with that node.
     fn time_to_join(&mut self) -> u64 {
         self.simulator.settings.starts_ready = false;
         let newcomer = self.simulator.join();
