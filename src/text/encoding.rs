@@ -42,6 +42,8 @@ pub fn percent_encode(out: &mut dyn Sink, bytes: impl AsRef<[u8]>) {
     }
 }
 
+// Otherwise each byte costs a call, which makes a listing of keys a tenth slower.
+#[inline(always)]
 fn is_unreserved(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~')
 }

@@ -254,7 +254,11 @@ impl SortedIndex {
             }
 
             if let Err(index) = sorted.binary_search_by(|other| other.key_bytes().cmp(key)) {
-                sorted.insert(index, entry);
+                // `insert` would call musl's `memmove`, which is slow to copy backwards.
+                sorted.push(entry);
+                for place in (index + 1..sorted.len()).rev() {
+                    sorted.swap(place - 1, place);
+                }
             }
         });
     }
