@@ -14,15 +14,20 @@ pub fn must_survive(history: &History, key: &Key, write: &Operation) -> bool {
         return true;
     }
 
-    if let Kind::PutHeld(holders) = write.kind {
-        let at_risk = write.began..=spread_by(history, write.ended);
-        if others_lost(history, write.process(), at_risk) < holders {
-            return true;
-        }
+    if matches!(write.kind, Kind::PutHeld(holders) if copies_lost(history, write) < holders) {
+        return true;
     }
 
     let mut witnesses = key.reads.iter().filter(|read| shows(key, read, write));
     witnesses.any(|read| passes_on(history, read.process(), read.ended))
+}
+
+/// How many other processes may have confirmed this write and then failed to pass it on. One that
+/// has drained counts too, if the peers that it handed over to were lost.
+fn copies_lost(history: &History, write: &Operation) -> usize {
+    let others = history.processes.iter().filter(|process| process.id != write.process());
+    let ended_since = others.filter(|other| other.exit.is_some_and(|it| it.ended >= write.began));
+    ended_since.filter(|other| !passes_on(history, other.id, write.ended)).count()
 }
 
 /// Whether a read proves that its process had received this write or deletion.

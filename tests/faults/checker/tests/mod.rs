@@ -217,6 +217,16 @@ fn a_write_that_n_others_hold_survives_n_kills() {
 }
 
 #[test]
+fn a_holder_that_drains_leaves_only_as_many_copies_as_it_has_handed_over() {
+    let drained = || story().request(0, Kind::PutHeld(2), Some("a")).leave(2).kill(0);
+    assert_eq!(drained().has_at_end(3, None).findings(), broken(Broken::Lost));
+    assert_eq!(drained().kill(1).has_at_end(3, None).findings(), MAY_BE_LOST, "0 and 1 had it");
+
+    let one_of_three = story().request(0, Kind::PutHeld(3), Some("a")).leave(2).kill(0).kill(1);
+    assert_eq!(one_of_three.has_at_end(3, None).findings(), broken(Broken::Lost), "one is left");
+}
+
+#[test]
 fn a_deleted_key_that_is_present_is_resurrected() {
     let deleted = || story().put(0, "a").delete(0);
     assert_eq!(deleted().has_at_end(0, Some("a")).findings(), broken(Broken::Resurrected));
