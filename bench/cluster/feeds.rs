@@ -139,7 +139,7 @@ fn send_record(peer: &mut BufReader<TcpStream>, number: usize) {
     let value = number.to_string();
     let value_bytes = value.len();
     let turn = format!(
-        "hello 1 measured 00000007 {now_ms:012x} 0 0000000000000000\n\
+        "hello 2 measured 00000007 {now_ms:012x} 0 0000000000000000\n\
          put {now_ms:012x}{counter:04x}-00000007 1 {value_bytes}\nk{value}\n\n"
     );
     peer.get_mut().write_all(turn.as_bytes()).expect("the node reads");

@@ -11,7 +11,7 @@ use gossip_sidecar::internals::core::push::PushReader;
 use gossip_sidecar::internals::core::store::{
     Entry, KnownToHave, MAX_CLOCK_LEAD_MS, MAX_PURGED_AT_ONCE, Store, Timestamp, Version,
 };
-use gossip_sidecar::internals::core::wire::{MapStatus, Message, WIRE_VERSIONS};
+use gossip_sidecar::internals::core::wire::{MapStatus, Message};
 use gossip_sidecar_fuzz::{TOMBSTONE_TTL_MS, WALL, assert_consistent, contents, peak_bytes, store};
 use libfuzzer_sys::fuzz_target;
 use std::collections::BTreeMap;
@@ -77,7 +77,6 @@ impl Scene {
 
 fn params(is_isolated: bool) -> ExchangeParams {
     ExchangeParams {
-        protocol_version: *WIRE_VERSIONS.end(),
         cluster: "default".into(),
         uptime_ms: 0,
         is_isolated,

@@ -3,7 +3,7 @@
 use super::dev_container::DEV_HOST;
 use super::options::{CLIENT_COMMANDS, CommandOption, OPTIONS};
 use crate::config::{COMMIT, SETTINGS, VERSION};
-use crate::core::wire::WIRE_VERSIONS;
+use crate::core::wire::WIRE_VERSION;
 use crate::text::encoding::Sink;
 
 /// The help of one command, or of the whole program.
@@ -63,11 +63,8 @@ Settings, from the environment or as a flag (CLIENT_PORT=8080 or --client-port 8
 
 /// Scripts parse the start and the end of this line.
 pub fn version() -> String {
-    let (first, last) = WIRE_VERSIONS.into_inner();
     let arch = std::env::consts::ARCH;
-    format!(
-        "gossip-sidecar {VERSION} (commit {COMMIT}, wire protocol {first} and {last}, {arch})\n"
-    )
+    format!("gossip-sidecar {VERSION} (commit {COMMIT}, wire protocol {WIRE_VERSION}, {arch})\n")
 }
 
 /// The commands that the help lists.

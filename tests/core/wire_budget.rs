@@ -5,9 +5,7 @@
 //! which then shows the whole table.
 
 use crate::support::*;
-use gossip_sidecar::internals::core::exchange::ExchangeParams;
 use gossip_sidecar::internals::core::store::{Bucket, RECENT_FOR_MS, Store, WallTime, key_hash};
-use gossip_sidecar::internals::core::wire::WIRE_VERSIONS;
 use std::fmt::Write;
 
 /// The most payload of an exchange between equal stores, both ways.
@@ -300,16 +298,14 @@ fn assert_newcomer_within_budget(count: usize) {
 }
 
 #[test]
-fn idle_exchanges_stay_within_budget_in_each_version_of_the_protocol() {
+fn idle_exchanges_stay_within_budget() {
     let mut pair = Pair::new(10_000);
     pair.wall = pair.wall + RECENT_FOR_MS;
 
     // Many exchanges, because about one in 64 carries an additional `check` line.
-    for version in WIRE_VERSIONS.flat_map(|version| [version; 1_000]) {
+    for _ in 0..1_000 {
         pair.wall = pair.wall + 1;
-        let initiator =
-            (&mut pair.initiator, ExchangeParams { protocol_version: version, ..member() });
-        let idle = exchange_as(initiator, (&mut pair.responder, member()), pair.wall);
+        let idle = exchange(&mut pair.initiator, &mut pair.responder, pair.wall);
 
         assert_eq!(idle.round_trips(), 1);
         assert!(idle.payload_bytes() <= IDLE_BYTES, "{}", idle.transcript());

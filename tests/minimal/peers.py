@@ -44,7 +44,7 @@ def test_many_new_nodes_ask_at_once():
         node, _ = stage.sidecars(2)
         fill(node)
 
-        first_turn = b"hello 1 default a11ce001 %012x 0 0000000000000000\nlist -\n\n" % (time.time_ns() // 1_000_000)
+        first_turn = b"hello 2 default a11ce001 %012x 0 0000000000000000\nlist -\n\n" % (time.time_ns() // 1_000_000)
         callers = [connect(stage, node, first_turn, 46747) for _ in range(PEERS)]
         for caller in callers:
             with caller.makefile("rb") as lines:

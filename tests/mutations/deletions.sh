@@ -15,10 +15,9 @@ watermarks() {
 }
 watermarks "they are passed on only with the version vector" exchange/mod.rs \
     'store.proof.watermarks.merge(watermarks);' 'if self.params.is_isolated { store.proof.watermarks.merge(watermarks); }'
-watermarks "evidence of an older release covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
+watermarks "evidence without them covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
 watermarks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start);' 'let _ = start;'
 watermarks "an outdated tombstone raises none" store/map.rs 'self.proof.watermarks.raise(expired_at);' 'let _ = expired_at;'
-watermarks "a first turn hides the time of an expiry" exchange/kind.rs '|| dialect.would_hide_expiry(entry)' ''
 watermarks "an ephemeral tombstone comes without them" exchange/mod.rs 'if watermarks.must_precede(entry) &&' 'if false &&'
 watermarks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.watermarks.must_precede(entry)' ' && (store.live() < usize::MAX)'
 news "an ephemeral tombstone is pushed without its watermarks" push/outbox.rs ' || store.proof.watermarks.must_precede(entry)' ''

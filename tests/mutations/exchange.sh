@@ -6,14 +6,6 @@ mishap "a value that a fast clock has expired counts as deleted" src/core/store/
 mishap "a reverted process drops what nobody has confirmed" src/core/exchange/isolation.rs '|| !was_confirmed ||' '|| (!was_confirmed && false) ||'
 mishap "progress earns no time" src/core/exchange/timeouts.rs 'bytes * 1000 / MIN_BYTES_PER_S' 'bytes / MIN_BYTES_PER_S'
 mishap "a revision that we have not reached is believed" src/core/exchange/isolation.rs 'item.revision <= store.revision()' 'true'
-expiry "a new connection loses the ephemeral flag" src/core/wire/dialect.rs \
-    'Some(_) => record.with_ephemeral(true)' 'Some(_) => record'
-expiry "a missed expiry passes for a deletion" src/core/wire/dialect.rs '&& !peer_sends_attributes &&' '&& false && !peer_sends_attributes &&'
-expiry "a newcomer is sent bare tombstones" src/core/wire/dialect.rs 'self.has_extensions() || self.has_announced_early || self.peer_keeps_watermarks' 'self.has_extensions()'
-expiry "older releases are sent the same tombstones again and again" src/core/wire/dialect.rs \
-    'legacy_until.unwrap_or(Timestamp::INFINITY)' 'legacy_until.unwrap_or(Timestamp::BEGINNING)'
-mutation "expiry: a current peer is taken for an older release" src/core/wire/dialect.rs \
-    'self.has_heard_expired = true;' 'self.has_heard_expired = false;' --test core_tests exchange::versions
 mutation "a clock that comes late is believed" src/core/exchange/conclusions.rs \
     'if took_ms >= MAX_CLOCK_AGE_MS {' 'if took_ms >= MAX_CLOCK_AGE_MS.max(u64::MAX) {' --test core_tests exchange::clocks
 mutation "a clock that is set back makes a late reply look fresh" src/core/exchange/conclusions.rs \
@@ -21,10 +13,6 @@ mutation "a clock that is set back makes a late reply look fresh" src/core/excha
     '.min(self.wall.ms_since(self.began.clock));' --test core_tests exchange::clocks
 mutation "another cluster is not refused" src/core/exchange/mod.rs \
     'if hello.cluster != self.params.cluster {' 'if hello.cluster.is_empty() {' --test core_tests exchange::refusals
-mutation "a responder that speaks version 1 only is called in version 2" src/core/wire/dialect.rs \
-    'if ms == self.assumed_tombstone_ttl_ms()' 'if ms > 0' --test core_tests exchange::versions
-mutation "what only later nodes understand is refused in version 2" src/core/wire/dialect.rs \
-    'Message::Extension(Extension::Unknown(_)) => {}' 'Message::Extension(Extension::Unknown(_)) => return Heard::Invalid,' --test core_tests exchange::versions
 mutation "an isolated node brings deleted keys back" src/core/exchange/isolation.rs \
     '|| entry.is_tombstone() {' '|| true {' --test core_tests exchange::isolation
 mutation "a node that was not isolated drops what a peer lacks" src/core/exchange/isolation.rs \
@@ -102,7 +90,7 @@ mutation "each record is a piece by itself" src/core/exchange/turn.rs \
 absence "an isolated node drops what its peer never had" store/seen_versions.rs \
     'let mut versions = Self::default();' 'let mut versions = Self::default(); versions.add(None, true);'
 promise "a newcomer is ready through another newcomer" src/core/exchange/mod.rs \
-    'self.summary.claimed.is_starting = true;' ''
+    '=> self.summary.claimed.is_starting = true,' '=> {}'
 mutation "the numbers of entries are not compared" src/core/exchange/comparison.rs \
     'xor == 0 && extra_entries == 0' 'xor == 0' --test core_tests exchange::crafted_keys
 mutation "a first turn may have any number of updates" src/core/exchange/comparison.rs \
@@ -121,7 +109,6 @@ mutation "recent updates explain any difference" src/core/exchange/comparison.rs
 mutation "an address that a peer has told proves something" src/core/exchange/conclusions.rs \
     'if self.params.trusts_peer() {' 'if self.params.trusts_peer() || true {' \
     --test core_tests exchange::addresses
-news "version 1 is offered it" wire/dialect.rs '|| (self.peer_keeps_watermarks && extension.may_follow_watermarks())' '|| true'
 mutation "only the first slice of a large shard is sent" src/core/exchange/turn.rs \
     'bucket.contains(next.first())' 'bucket.contains(next.first()) && false' --test core_tests exchange::turns
 returning "a full peer gives a receipt" exchange/conclusions.rs 'final_revision.filter(|_| is_confirmed)' 'final_revision'
@@ -130,9 +117,20 @@ returning "an empty peer gets everything" exchange/comparison.rs 'if self.is_iso
 returning "a tombstone that has run out is not missed" exchange/mod.rs 'if is_gone &&' 'if false && is_gone &&'
 returning "an old value is taken at once" exchange/mod.rs '&record, self.summary.claimed.is_draining) {' '&record, self.summary.claimed.is_draining) && false {'
 returning "two isolated nodes are in touch" exchange/conclusions.rs 'if !are_both_isolated {' 'if !are_both_isolated || true {'
-mutation "expiry: a newcomer forgets such a deletion" src/core/wire/dialect.rs 'Message::Keeps(expiry.unix_ms()).write(out);' 'let _ = expiry;' --test core_tests exchange::versions
-claim "a first exchange carries none" wire/dialect.rs 'if self.has_extensions() { 1 } else { 2 }' '1'
 claim "unread files are given up for any caller" exchange/params.rs ' && !self.awaits_restore()' ''
 claim "a guest's old records need no proof" exchange/mod.rs 'store.is_draining() && !self.params.is_guest' 'store.is_draining()'
 claim "a guest that drains withholds nothing" exchange/params.rs '!self.is_guest || Some' 'true || Some'
 claim "a guest that drains withholds its own writes" exchange/params.rs ' || Some(entry.version) > self.confirmed_up_to' ''
+mutation "an unknown optional line is refused" src/core/wire/sequences.rs \
+    'Message::Extension(Extension::Unknown(_)) => {}' '' --test core_tests exchange::refusals
+expiry "an expiry travels as a deletion" src/core/wire/write.rs 'entry.tombstone_start() {' 'entry.tombstone_start().filter(|_| false) {'
+
+previous() {
+    mutation "previous release: $1" src/core/wire/previous_release.rs "${@:2}" --test core_tests exchange::previous_release
+}
+previous "the watermarks come last" $'-> bool {\n        self.is_opening' '-> bool { false'
+previous "a caller with the map is sent the map status" 'Extension::Map(_) => self.is_starting,' 'Extension::Map(_) => true,'
+previous "the ephemeral flag is lost" 'Some(_) => record.with_ephemeral(true),' 'Some(_) => record,'
+previous "the expiry of a deleted value is lost" 'if flag.is_some() &&' 'if false &&'
+previous "an expired record gets no answer" 'if self.has_sent_expired {' 'if false {'
+previous "a connection brings no map status" 'if !is_link &&' 'if false && !is_link &&'

@@ -10,13 +10,10 @@ mutation "a refused pod announces a timeout" src/core/gossip/lifecycle/readiness
     '(!is_blocked && self' '((!is_blocked || true) && self' --test node_tests check::a_pod_with_a_wrong_key
 serving "the wait never ends" lifecycle/readiness.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
 serving "a starting pod counts as one" membership/group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
-serving "one out of reach is not waited for" membership/confirmations.rs ' && !is_assumed_to_have_left' ' && false && !is_assumed_to_have_left'
+serving "one out of reach is not waited for" membership/confirmations.rs $'\n        members.may_be_serving(member, now_ms)\n' ' false '
 serving "a write needs no ack" membership/confirmations.rs 'if reaches_peer ||' 'if reaches_peer || true ||'
 joining "a pod leaves without a word" gossip/drain.rs 'if has_time_for_farewell &&' 'if has_time_for_farewell && false &&'
-serving "any pod ends the degraded state" lifecycle/degraded.rs 'peer.map_status == MapStatus::Whole && is' 'is'
-serving "a new pod skips one that it never met" membership/confirmations.rs 'is_group_mixed && member' '(is_group_mixed || true) && member'
-serving "older releases must give evidence" membership/members.rs 'self.departures.note_mixed(0, now_ms);' ''
-serving "nobody hears that the group was mixed" membership/peer_exchange.rs '=> members.departures.note_mixed(ago_ms, now_ms),' '=> drop(ago_ms),'
+serving "any pod ends the degraded state" lifecycle/degraded.rs 'process.map_status == MapStatus::Whole' 'process.map_status == MapStatus::Whole || true'
 serving "nobody hears who has left" membership/members.rs 'self.update(address, Member::record_reported_drain);' ''
 serving "the last pod needs an ack" membership/confirmations.rs ' || group::may_confirm_alone(members, now_ms)' ''
 serving "a pod that is cut off takes itself for the last" membership/group.rs '.chain(given_up)' '.chain(given_up.take(0))'
@@ -32,7 +29,7 @@ last_copy "a degraded pod claims the map" gossip/lifecycle/readiness.rs 'if self
 last_copy "a pod may leave DNS unreached" gossip/membership/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
 last_copy "any degraded state ends by a comparison" gossip/lifecycle/degraded.rs '(has_restored_map || is' '(true || has_restored_map || is'
 last_copy "a restored map is no evidence" gossip/lifecycle/degraded.rs '(has_restored_map || is' '(has_restored_map && false || is'
-last_copy "a peer with the map is no evidence" gossip/lifecycle/degraded.rs 'peer.map_status == MapStatus::Whole && is' 'false && is'
+last_copy "a peer with the map is no evidence" gossip/lifecycle/degraded.rs 'process.map_status == MapStatus::Whole' 'process.map_status == MapStatus::Whole && false'
 last_copy "unread files are taken for none" gossip/lifecycle/readiness.rs '=> MapStatus::Unread,' '=> MapStatus::Starting,'
 last_copy "a pod gives up its files for any peer's keys" gossip/membership/peer_exchange.rs 'process.map_status == MapStatus::Whole' 'process.map_status == MapStatus::Whole || true'
 last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.params.is_guest' 'store.is_draining()'
@@ -59,7 +56,6 @@ degraded "a file keeps it for ever" disk/unready_marker.rs 'until.ms_since(wall)
 degraded "files that are read late take the map away" gossip/lifecycle/readiness.rs 'if !self.has_map() {' 'if !self.has_map() || true {'
 degraded "a failing ready Service holds everybody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
 degraded "a failing ready Service holds nobody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
-mutation "a younger pod of an earlier release ends the degraded state" src/core/gossip/lifecycle/degraded.rs '=> self.cause().is_none(),' '=> true,' --lib lifecycle::
 mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/membership/member/health.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/lifecycle/rejoin.rs \
     'if self.is_rejoining_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that
@@ -114,9 +110,7 @@ cache "the next contact counts as the first" membership/unlisted_peers.rs 'unlis
 cache "an unlisted pod counts like a listed one" membership/confirmations.rs 'wanted.saturating_sub(listed_able)' 'wanted'
 cache "an unlisted pod never counts" membership/confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
 cache "an answer without the pod is believed" membership/discovery.rs 'Self::Complete(_) | Self::NoRecords' 'Self::NoRecords'
-cache "the declared time is ignored" lifecycle/readiness.rs 'if discovery.is_cache_time_declared()' 'if false'
-cache "the wait outlasts an older startup probe" lifecycle/readiness.rs 'if discovery.is_cache_time_declared()' 'if true'
-cache "a pod that is ready by the clock denies keys" lifecycle/readiness.rs 'self.phase <= Phase::AwaitingFreshDns' 'self.phase < Phase::AwaitingFreshDns'
+cache "the declared time is ignored" membership/discovery.rs 'dns_lag_ms(self.cache_ms)' 'dns_lag_ms(USUAL_CACHE_MS)'
 cache "peers that DNS reveals late get no time" lifecycle/readiness.rs 'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1'
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
 cache "a guest is taken for a new pod" membership/members.rs '&& summary.claimed.asks_for_addresses' ''
@@ -126,7 +120,7 @@ replacement "a pod whose peer stays waits too" ' && unconfirmed > 0' ' && unconf
 replacement "a pod without keys waits too" 'store.live() > 0 && unconfirmed' 'unconfirmed'
 replacement "a guest waits too" 'members.discovery.is_pod() && store' 'store'
 mutation "a node that starts says that a key is absent" src/core/gossip/lifecycle/readiness.rs \
-    'self.is_searching() && may_have_peers' 'false && may_have_peers' --test core_tests scheduler::discovery
+    '!self.is_ready() && may_have_peers' 'false && may_have_peers' --test core_tests scheduler::discovery
 mutation "a node that drains contacts only those that respond" src/core/gossip/schedule/scheduler.rs \
     'members.end_back_offs(now_ms);' '' --test core_tests scheduler::waiting
 mutation "a node exits before others have everything" src/core/gossip/drain.rs \

@@ -30,7 +30,7 @@ room "shortcut: a rewrite keeps the later expiry" store/map.rs 'start.saturating
     '(start + ttl_ms).max(current.and_then(Entry::value_expiry).unwrap_or_default())'
 room "shortcut: a full pod stays unready" exchange/conclusions.rs 'let Some(peer_size) = larger_peer else' \
     'let huge = crate::core::store::Size { value_bytes: u64::MAX, ..store.size() }; let Some(peer_size) = larger_peer.or(store.is_full().then_some(huge)) else'
-room_test "shortcut: the usual TOMBSTONE_TTL is shorter" wire/dialect.rs '= 24 * 3_600_000;' '= 600_000;' scenarios::tombstone_ttls
+room_test "shortcut: the usual TOMBSTONE_TTL is shorter" wire/sequences.rs '= 24 * 3_600_000;' '= 600_000;' scenarios::tombstone_ttls
 
 room "the setting of a pod that has drained counts for an hour" gossip/membership/tombstone_ttls.rs '(!stated.has_drained || unknown_pod.is_some())' 'true'
 room "a listed pod that has never answered holds nothing up" gossip/membership/tombstone_ttls.rs ' || unknown_pod.is_some())' ')'

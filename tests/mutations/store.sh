@@ -34,7 +34,7 @@ mishap "a reverted process vouches for receipts that it has forgotten" src/core/
 mishap "the receipts of a reverted process count" src/core/store/proof.rs 'if was_reverted {' 'if was_reverted && false {'
 mishap "the ETag of a list ignores the keys" src/core/store/sorted_index.rs 'entry.hash() ^ ' ''
 mutation "expiry: a tombstone's age counts from the write" src/core/store/expiry.rs \
-    'if horizon < self.legacy_until' 'if true' --test core_tests exchange::versions
+    'Wait::ValueExpiry => start,' 'Wait::ValueExpiry => start, Wait::TtlFromExpiry => ALREADY_ENDED,' --test core_tests store::tombstones
 expiry "no value is ephemeral" src/core/store/map.rs 'outlasts_current && self' 'false && outlasts_current && self'
 expiry "a value that replaces a tombstone is ephemeral" src/core/store/entry.rs \
     'EntryState::Expired { .. } => false' 'EntryState::Expired { .. } => true'
@@ -174,7 +174,7 @@ clocks "a survivor forgets its predecessor's clock" gossip/store_upkeep.rs '(nod
 mutation "clocks: a visitor's uptime is forgotten" src/core/store/peer_clocks.rs \
     'previous.map_or(self.has_been_alone, |clock| clock.is_visitor)' 'previous.is_none() && self.has_been_alone' \
     --test core_tests exchange::clocks
-mutation "clocks: a pod of an old release is never a visitor" src/core/store/peer_clocks.rs \
+mutation "clocks: a pod that has not told its uptime is never a visitor" src/core/store/peer_clocks.rs \
     'self.has_been_alone = true;' '' --lib peer_clocks::
 clocks "a guest has a vote" gossip/membership/member/mod.rs '!self.is_listed && self.is_draining()' 'false'
 clocks "a pod waits for a guest's clock" gossip/store_upkeep.rs 'clock_voters(&self.members).next().is_none()' 'self.members.all().is_empty()'

@@ -22,7 +22,7 @@ has_reached() { [ "$(stat_of "$1" "$2")" -ge "$3" ]; }
 has_no_tombstones() { [ "$(stat_of "$1" tombstones)" = 0 ]; }
 
 # The two halves of a turn in which a peer pushes a key.
-say_hello() { printf 'hello 1 %s a11ce001 %012x 1 1e474eeb021405b4\n' "$suite" "$(now_ms)"; }
+say_hello() { printf 'hello 2 %s a11ce001 %012x 1 1e474eeb021405b4\n' "$suite" "$(now_ms)"; }
 say_key() { printf 'put %012x0000-a11ce001 %d 1\n%sv\n\n' "$(now_ms)" ${#1} "$1"; }
 
 all_lack() {

@@ -36,9 +36,9 @@ pub(super) struct Progress {
     /// Empty except in a snapshot, and in each process's first save to a journal. They replace the
     /// earlier checkpoints, which are another process's or miss what arrived during the snapshot.
     pub checkpoints: Vec<Checkpoint>,
-    /// Only a journal has them, since release 0.2.0 would reject a snapshot with receipts.
+    /// Only a journal has them, since the snapshot's format has no line for them.
     pub receipts: Vec<Receipt>,
-    /// The writer's expiry watermarks; `None` if an older release has appended this save. A
+    /// The writer's expiry watermarks; `None` in a journal's saves from before 0.6.0. A
     /// snapshot has no line for them, and so holds no evidence that would need them.
     pub watermarks: Option<ExpiryWatermarks>,
 }
@@ -140,8 +140,8 @@ pub(super) fn checkpoint_lines(store: &Store) -> String {
 /// The lines with the store's expiry watermarks and with these receipts. They precede the
 /// `revision` line. The receipts that follow the watermarks are those that came with watermarks.
 ///
-/// Older releases take an unknown line for damage, but heed only the last `revision` line. So each
-/// watermark is the time of an earlier `revision` line, with a revision that no process reaches.
+/// The journal's format has no line of its own for a watermark, and only the last `revision` line
+/// counts as such. So each watermark is the time of an earlier one, with an unreachable revision.
 pub(super) fn evidence_lines(store: &Store, receipts: &[Receipt]) -> String {
     let watermarks = match store.proof.watermarks.all() {
         [] => &[NO_WATERMARK],

@@ -4,7 +4,7 @@
 //! says that the pod was degraded, and that this state expires at the Unix millisecond MS. Such a
 //! snapshot is restored like any other, but is no evidence that the node has the map.
 //!
-//! The marker is a separate file because released versions must still be able to read the snapshot.
+//! The marker is a separate file because the snapshot's format has no line for it.
 //! A stale marker only makes a pod wait longer, or stay degraded for longer.
 
 use super::contents::read_line;

@@ -11,7 +11,7 @@ use super::turn::Turn;
 use crate::core::store::{
     Entry, ExpiryWatermarks, MAX_RECEIPTS, MAX_VECTOR_ITEMS, SeenVersions, Store, VectorItem,
 };
-use crate::core::wire::{Dialect, Message, write_seen};
+use crate::core::wire::{Message, write_seen};
 
 /// Room for our process, its predecessors and the givers of our receipts, even if some come twice.
 const MAX_ITEMS_ABOUT_US: usize = 4 * MAX_RECEIPTS;
@@ -23,7 +23,7 @@ pub(super) struct Evidence {
     about_us: Vec<VectorItem>,
     /// The other processes that a trusted peer has seen.
     about_others: Vec<VectorItem>,
-    /// `None` unless the peer has said `?marks` in this exchange, which older releases never do.
+    /// `None` until the peer has said `?marks` in this exchange.
     peer_watermarks: Option<ExpiryWatermarks>,
 }
 
@@ -33,10 +33,11 @@ pub(super) fn say_if_isolated(params: &ExchangeParams, store: &Store, turn: &mut
     }
 
     // The proof may rest on a former process of this pod, or on a peer that has given us a receipt.
+    // A further `cut` line asks how far the peer has seen all of them.
     if let Some(former) = params.former_ids.first() {
-        Dialect::write_request_for_whole_vector(turn.buffer(), former.node);
+        turn.say(Message::Isolated(former.node));
     } else if !store.proof.receipts.all().is_empty() {
-        Dialect::write_request_for_whole_vector(turn.buffer(), store.node());
+        turn.say(Message::Isolated(store.node()));
     }
     turn.say(Message::Isolated(store.node()));
 }

@@ -10,7 +10,7 @@
 //! peer is told, and the next exchange finds those entries again.
 
 use crate::core::store::{Bucket, Entry, MAX_DEPTH, SHARD_DEPTH, Store, shard_of};
-use crate::core::wire::{MAX_LINE_ITEMS, Message};
+use crate::core::wire::{Extension, MAX_LINE_ITEMS, Message};
 use std::collections::{BTreeSet, VecDeque};
 
 /// What surely fits into one packet, since IPv6's minimum MTU is 1280 bytes. The initiator's first
@@ -86,7 +86,7 @@ pub(super) struct Gaps {
     pub is_cut_short: bool,
     /// The gravest reason for which we have left anything out.
     pub ours: Omission,
-    /// The same for the peer. Older releases give no reason.
+    /// The same for the peer.
     pub peers: Omission,
 }
 
@@ -135,6 +135,12 @@ pub(super) enum Task {
 impl Turn {
     pub fn say(&mut self, message: Message) {
         message.write(&mut self.out);
+    }
+
+    pub fn say_extensions(&mut self, lines: impl IntoIterator<Item = Extension>) {
+        for line in lines {
+            self.say(Message::Extension(line));
+        }
     }
 
     /// The piece that is being written, to append to.

@@ -27,8 +27,7 @@ const RATIO_SCALE: u64 = 1 << 16;
 /// The most receipts kept, each from another process.
 pub const MAX_RECEIPTS: usize = 16;
 
-/// A revision so high that no process reaches it, but low enough for every release to read it from
-/// a journal.
+/// A revision so high that no process reaches it, but low enough to be valid in a journal.
 pub const UNREACHABLE_REVISION: u64 = 1 << 62;
 
 /// What a store knows about who has had which entries.
@@ -128,8 +127,8 @@ impl Proof {
         self.vector_including(NodeRevision { node: own_node, revision: self.receipts.last_given })
     }
 
-    /// Takes in the expiry watermarks of one save in a file. A save without watermarks is that of
-    /// an older release, whose clock may have removed any value that the evidence so far speaks of.
+    /// Takes in the expiry watermarks of one save in a file. A save without watermarks is from
+    /// before 0.6.0. Its writer's clock may have removed any value that the evidence so far covers.
     pub fn restore_watermarks(&mut self, saved: Option<&ExpiryWatermarks>) {
         if let Some(watermarks) = saved {
             self.watermarks.merge(watermarks);
@@ -380,8 +379,8 @@ pub struct Receipt {
     pub revision: u64,
     /// The oldest version that we have stored since. Only older entries are certain to be covered.
     pub oldest_since: Option<Version>,
-    /// Whether the process that was given the receipt kept expiry watermarks, as older releases do
-    /// not.
+    /// Whether the process that was given the receipt kept expiry watermarks. A journal from
+    /// before 0.6.0 has only receipts without them.
     pub has_watermarks: bool,
 }
 

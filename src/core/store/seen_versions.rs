@@ -14,7 +14,7 @@ use super::version::Version;
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct SeenVersions {
     by_any_evidence: Versions,
-    /// By the evidence that came with expiry watermarks, which older releases do not keep.
+    /// By the evidence that came with expiry watermarks. That in a snapshot comes without.
     by_watermarked_evidence: Versions,
 }
 
@@ -66,7 +66,7 @@ impl SeenVersions {
     }
 
     /// Whether the reporter can lack the holder's entry only because of a later write or deletion.
-    /// A reporter of an older release has no watermarks.
+    /// If its watermarks are unknown, any value that expires may have gone by its clock.
     pub fn proves_deletion(
         self,
         entry: &Entry,

@@ -1,4 +1,4 @@
-//! The `peers` line of older releases, and exchanges with addresses that DNS does not list.
+//! The `peers` line, and exchanges with addresses that DNS does not list.
 
 use super::{hello, turn};
 use crate::support::{

@@ -9,7 +9,7 @@ use gossip_sidecar::internals::core::exchange::{Exchange, FULL_TURN_BYTES, Next}
 use gossip_sidecar::internals::core::store::{
     Bucket, Item, NodeRevision, SHARD_DEPTH, Store, Timestamp, Version, key_hash,
 };
-use gossip_sidecar::internals::core::wire::{MAX_LINE_ITEMS, Message, Refusal, Subtree};
+use gossip_sidecar::internals::core::wire::{MAX_LINE_ITEMS, Message, Refusal};
 use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use std::net::IpAddr;
@@ -70,7 +70,7 @@ fn any_message() -> impl Strategy<Value = Message> {
         1 => any::<u64>().prop_map(Message::Keeps),
         1 => vec(seen, 0..9).prop_map(Message::Seen),
         1 => vec(any::<IpAddr>(), 0..3).prop_map(Message::Peers),
-        1 => (0..2u8, any::<u32>()).prop_map(|(tree, size)| Message::Relay(Subtree { tree, size })),
+        1 => Just(Message::Starting),
         1 => (any_hash(), prop::option::of(any::<u32>()))
             .prop_map(|(hash, digest)| Message::Check(Bucket::of(hash, SHARD_DEPTH), digest)),
         2 => (any_key(), any_version()).prop_map(|(key, version)| Message::RecentUpdate {

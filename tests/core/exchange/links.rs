@@ -5,15 +5,15 @@
 
 use crate::support::{FRESH, Outcome, WALL, contents, finish_exchange, member, store_with, values};
 use gossip_sidecar::internals::core::exchange::{
-    Exchange, ExchangeKind, ExchangeParams, Next, PushAgreement,
+    Exchange, ExchangeKind, ExchangeParams, Next,
     PushSupport::{self, Agreed, Offered},
 };
 use gossip_sidecar::internals::core::store::{KnownToHave, Store};
 use gossip_sidecar::internals::core::wire::{Message, Refusal};
 use std::ops::ControlFlow::Continue;
 
-fn speaking(version: u64, push: PushSupport) -> ExchangeParams {
-    ExchangeParams { protocol_version: version, push, ..member() }
+fn speaking(push: PushSupport) -> ExchangeParams {
+    ExchangeParams { push, ..member() }
 }
 
 fn equal_stores() -> [Store; 2] {
@@ -31,34 +31,29 @@ fn run(
 }
 
 #[test]
-fn the_second_exchange_on_a_connection_agrees_on_push_if_both_sides_speak_it() {
-    let older = PushSupport::None;
-    for (initiator, responder, agreement, offers) in [
-        (speaking(1, Offered), speaking(2, Offered), PushAgreement::Undecided, 0),
-        (speaking(2, Offered), speaking(2, Offered), PushAgreement::Agreed, 2),
-        (speaking(2, Agreed), speaking(2, Agreed), PushAgreement::Agreed, 0),
-        (speaking(1, Offered), speaking(1, older), PushAgreement::Declined, 0),
-        (speaking(2, Offered), speaking(2, older), PushAgreement::Declined, 1),
-        (speaking(2, older), speaking(2, Offered), PushAgreement::Declined, 0),
+fn the_first_exchange_on_a_connection_agrees_on_push_if_both_sides_speak_it() {
+    let minimal = PushSupport::None;
+    for (sides, is_agreed, offers) in [
+        ([Offered, Offered], true, 2),
+        ([Agreed, Agreed], true, 0),
+        ([Offered, minimal], false, 1),
+        ([minimal, Offered], false, 0),
     ] {
-        let outcome = run(ExchangeKind::AntiEntropy, [initiator, responder], &mut equal_stores());
+        let outcome = run(ExchangeKind::AntiEntropy, sides.map(speaking), &mut equal_stores());
 
         let transcript = outcome.transcript();
-        assert_eq!(outcome.initiator.push, agreement, "{transcript}");
-        assert_eq!(
-            outcome.responder.push == PushAgreement::Agreed,
-            agreement == PushAgreement::Agreed
-        );
+        assert_eq!(outcome.initiator.has_agreed_on_push, is_agreed, "{transcript}");
+        assert_eq!(outcome.responder.has_agreed_on_push, is_agreed, "{transcript}");
         assert_eq!(transcript.matches("?news 0").count(), offers, "{transcript}");
     }
 }
 
 #[test]
-fn a_repair_is_asked_for_from_version_2_on() {
-    for (version, push, height) in [(1, Offered, 0), (2, Offered, 9), (2, Agreed, 9)] {
-        let sides = [speaking(version, push), speaking(2, push)];
+fn a_repair_is_asked_for_on_a_new_connection_and_on_a_link() {
+    for push in [Offered, Agreed] {
+        let sides = [push, push].map(speaking);
         let outcome = run(ExchangeKind::Push { height: 9 }, sides, &mut equal_stores());
-        assert_eq!(outcome.responder.claimed.height_to_repair, height);
+        assert_eq!(outcome.responder.claimed.height_to_repair, 9);
         assert_eq!(outcome.initiator.claimed.height_to_repair, 0);
     }
 }
@@ -67,7 +62,7 @@ fn a_repair_is_asked_for_from_version_2_on() {
 fn late_answers_to_pushes_are_skipped_only_on_a_link() {
     for (push, expected) in [(Agreed, Ok(Next::Listen)), (Offered, Err(Refusal::Grammar))] {
         let [mut store, _] = equal_stores();
-        let params = speaking(2, push);
+        let params = speaking(push);
         let mut asking = Exchange::initiate(
             params,
             &mut store,

@@ -8,18 +8,15 @@ use gossip_sidecar::internals::core::store::{Timestamp, Version};
 use gossip_sidecar::internals::core::wire::MapStatus;
 
 #[test]
-fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first_exchange() {
+fn an_initiator_without_the_map_hears_the_map_status() {
     let statuses = [
         MapStatus::Starting,
         MapStatus::Unread,
         MapStatus::Degraded { left_ms: 7 },
         MapStatus::Whole,
     ];
-    for (map_status, protocol_version) in
-        statuses.into_iter().flat_map(|map_status| [(map_status, 1), (map_status, 2)])
-    {
-        let newcomer =
-            ExchangeParams { protocol_version, map_status: MapStatus::Starting, ..member() };
+    for map_status in statuses {
+        let newcomer = ExchangeParams { map_status: MapStatus::Starting, ..member() };
         let responder = ExchangeParams { map_status, ..member() };
 
         let summary =
@@ -35,15 +32,12 @@ fn an_initiator_without_the_map_hears_the_map_status_even_in_a_connections_first
 }
 
 #[test]
-fn an_initiator_that_may_run_the_first_release_hears_no_optional_line() {
-    let caller = ExchangeParams { protocol_version: 1, ..member() };
-    let responder = ExchangeParams { map_status: MapStatus::Degraded { left_ms: 7 }, ..member() };
+fn an_initiator_with_the_map_hears_that_the_responder_is_degraded() {
+    let map_status = MapStatus::Degraded { left_ms: 7 };
+    let responder = ExchangeParams { map_status, ..member() };
 
-    let summary = exchange_as((&mut store(1), caller), (&mut store(2), responder), WALL).initiator;
-    assert_eq!(
-        (summary.claimed.map_status, summary.map_status_of_peer()),
-        (None, MapStatus::Starting)
-    );
+    let outcome = exchange_as((&mut store(1), member()), (&mut store(2), responder), WALL);
+    assert_eq!(outcome.initiator.map_status_of_peer(), map_status);
 }
 
 #[test]

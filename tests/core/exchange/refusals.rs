@@ -4,7 +4,7 @@ use super::{hello, turn};
 use crate::support::{FRESH, WALL, call, contents, member, store, store_with, value, values};
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next};
 use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Timestamp, Version};
-use gossip_sidecar::internals::core::wire::{Message, Refusal, Subtree};
+use gossip_sidecar::internals::core::wire::{MAX_LINE_BYTES, Message, ReadError, Refusal};
 
 #[test]
 fn every_message_before_the_hello_is_refused() {
@@ -16,7 +16,6 @@ fn every_message_before_the_hello_is_refused() {
         Message::Keeps(0),
         Message::Seen(vec![]),
         Message::Peers(vec![]),
-        Message::Relay(Subtree { tree: 0, size: 1 }),
         Message::RecentUpdate {
             key: "k".into(),
             version: Version::new(Timestamp::from_unix_ms(1), 0, 1),
@@ -71,15 +70,21 @@ fn a_second_hello_and_messages_of_the_wrong_role_are_refused() {
 }
 
 #[test]
-fn a_subtree_that_an_older_release_delegates_becomes_a_repair_of_all_levels() {
-    let subtree = Subtree { tree: 1, size: 48 };
-    let mut theirs = store(2);
-    let mut responder = Exchange::respond(member());
-    for message in [hello(1), Message::Relay(subtree)] {
-        assert!(responder.receive(&mut theirs, message, FRESH, WALL).is_ok());
-    }
+fn an_unknown_optional_line_is_skipped_in_either_role() {
+    let read = |length| Message::read(&mut format!("?{}\n", "x".repeat(length - 1)).as_bytes());
+    assert!(matches!(read(MAX_LINE_BYTES + 1), Err(ReadError::Grammar("a shorter line"))));
 
-    assert_eq!(responder.summary().claimed.height_to_repair, u8::MAX);
+    for length in [1, MAX_LINE_BYTES] {
+        let mut ours = store(1);
+        let initiator = call(member(), &mut ours, WALL);
+        let mut responder = Exchange::respond(member());
+        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+
+        for mut side in [initiator, responder] {
+            let unknown = read(length).expect("it is a line");
+            assert_eq!(side.receive(&mut ours, unknown, FRESH, WALL), Ok(Next::Listen));
+        }
+    }
 }
 
 #[test]

@@ -96,12 +96,11 @@ fn a_peer_that_still_lacks_something_gives_no_receipt() {
 }
 
 #[test]
-fn a_draining_node_gets_a_receipt_on_a_new_connection_and_after_a_long_comparison() {
+fn a_draining_node_gets_a_receipt_even_after_a_long_comparison() {
     let mut writer = store_with(1, &values("old", 100));
     let mut witness = store(2);
     writer.begin_drain();
-    let caller = ExchangeParams { protocol_version: 1, ..member() };
-    let outcome = exchange_as((&mut writer, caller), (&mut witness, member()), WALL);
+    let outcome = exchange(&mut writer, &mut witness, WALL);
 
     assert!(outcome.round_trips() > 1);
     let witness_now = NodeRevision { node: 2, revision: witness.revision() };

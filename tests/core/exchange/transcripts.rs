@@ -2,7 +2,8 @@
 
 use super::written;
 use crate::support::{
-    NOW, Outcome, WALL, exchange_as, member, store_with, tombstone, value, values,
+    NOW, Outcome, WALL, exchange_as, member, member_on_new_connection, store_with, tombstone,
+    value, values,
 };
 use gossip_sidecar::internals::core::exchange::ExchangeParams;
 use gossip_sidecar::internals::core::store::{Entry, Store, Version};
@@ -39,17 +40,12 @@ fn alice_and_bob(ours: &[Entry], theirs: &[Entry]) -> (Store, Store) {
     (store_with(0xa11c_e001, ours), store_with(0xb0b0_0002, theirs))
 }
 
-/// The parameters of an initiator whose connection is new.
-fn caller() -> ExchangeParams {
-    ExchangeParams { protocol_version: 1, ..member() }
-}
-
 #[test]
 fn an_idle_exchange_matches_its_transcript_on_a_new_and_on_a_pooled_connection() {
     let fruit = [written("apple", 1, 0xa11c_e001), written("pear", 2, 0xb0b0_0002)];
-    for (name, initiator) in [("idle", caller()), ("idle-kept", member())] {
+    for (name, params) in [("idle", member_on_new_connection()), ("idle-kept", member())] {
         let (mut alice, mut bob) = alice_and_bob(&fruit, &fruit);
-        let outcome = exchange_as((&mut alice, initiator), (&mut bob, member()), WALL);
+        let outcome = exchange_as((&mut alice, params.clone()), (&mut bob, params), WALL);
         assert_golden(name, &outcome);
     }
 }
@@ -62,16 +58,19 @@ fn one_key_each_way_matches_its_transcript() {
     let _ = alice.merge(value("hello", version(1, 0xa11c_e001), b"world"), WALL - 60_000);
     let _ = bob.merge(tombstone("key-3", version(2, 0xb0b0_0002)), WALL - 60_000);
 
-    let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL);
+    let outcome = exchange_as((&mut alice, member()), (&mut bob, member()), WALL);
     assert_golden("one-key-each-way", &outcome);
 }
 
 #[test]
 fn the_exchange_of_a_newcomer_matches_its_transcript() {
     let (mut alice, mut bob) = alice_and_bob(&[], &values("key", 4));
-    let newcomer =
-        ExchangeParams { map_status: MapStatus::Starting, is_isolated: true, ..caller() };
-    let outcome = exchange_as((&mut alice, newcomer), (&mut bob, member()), WALL);
+    let newcomer = ExchangeParams {
+        map_status: MapStatus::Starting,
+        is_isolated: true,
+        ..member_on_new_connection()
+    };
+    let outcome = exchange_as((&mut alice, newcomer), (&mut bob, member_on_new_connection()), WALL);
     assert_golden("newcomer", &outcome);
 }
 
@@ -82,6 +81,6 @@ fn recent_updates_match_their_transcript() {
     let _ = alice.put("key-7", b"news"[..].into(), None, WALL - 20);
     let _ = alice.delete("key-8", WALL - 10);
 
-    let outcome = exchange_as((&mut alice, caller()), (&mut bob, member()), WALL);
+    let outcome = exchange_as((&mut alice, member()), (&mut bob, member()), WALL);
     assert_golden("recent-updates", &outcome);
 }

@@ -2,7 +2,9 @@
 //!
 //! In these tests the holder is away with a login, and the reporter lacks the login afterwards.
 
-use crate::support::{NOW, WALL, exchange, exchange_as, isolated_member, member, seen};
+use crate::support::{
+    NOW, WALL, exchange, exchange_as, isolated_member, member, member_on_new_connection, seen,
+};
 use gossip_sidecar::internals::core::exchange::ExchangeParams;
 use gossip_sidecar::internals::core::store::{
     Limits, Merged, Store, Timestamp, VectorItem, WallTime,
@@ -35,8 +37,8 @@ fn expire_early(store: &mut Store) {
 
 /// An isolated node calls a peer on a new connection. Returns how many values the node has dropped.
 fn rejoin_with(node: &mut Store, peer: &mut Store) -> u64 {
-    let caller = ExchangeParams { protocol_version: 1, ..isolated_member() };
-    exchange_as((node, caller), (peer, member()), WALL).initiator.counted.purged
+    let caller = ExchangeParams { is_isolated: true, ..member_on_new_connection() };
+    exchange_as((node, caller), (peer, member_on_new_connection()), WALL).initiator.counted.purged
 }
 
 /// A new pod that has copied the map and the evidence of this store.
@@ -89,8 +91,7 @@ fn an_isolated_responder_keeps_only_a_deleted_login_from_its_caller() {
         lose_login(&mut reporter);
         holder.proof.version_vector.record(seen(2, 0));
 
-        let caller = ExchangeParams { protocol_version: 1, ..member() };
-        exchange_as((&mut reporter, caller), (&mut holder, isolated_member()), WALL);
+        exchange_as((&mut reporter, member()), (&mut holder, isolated_member()), WALL);
         assert_eq!(reporter.has_stored_value("login", WALL), is_sent);
     }
 }
@@ -103,10 +104,9 @@ fn a_tombstone_of_an_early_expiry_raises_the_watermarks_of_whoever_purges_it() {
     let tombstone = login.to_tombstone_from(NOW + LOGIN_TTL_MS).with_ephemeral(false);
     let _ = fast.merge(tombstone, WALL);
 
-    // The tombstone is pushed on a new connection, so no watermarks come with it. It has the
-    // version of the login, so the reporter then agrees with the holder.
-    let caller = ExchangeParams { protocol_version: 1, ..member() };
-    exchange_as((&mut fast, caller), (&mut reporter, member()), WALL);
+    // The tombstone goes with the hello, so no watermarks come with it. It has the version of the
+    // login, so the reporter then agrees with the holder.
+    exchange(&mut fast, &mut reporter, WALL);
     exchange(&mut reporter, &mut holder, WALL);
     assert_eq!(reporter.tombstones(), 1);
     reporter.purge("login");
@@ -162,14 +162,15 @@ fn a_tombstone_of_an_early_expiry_raises_the_watermarks_of_whoever_ignores_it_as
 }
 
 #[test]
-fn an_older_release_proves_nothing_about_a_login_and_spoils_no_later_evidence() {
-    let older = || ExchangeParams { protocol_version: 1, ..member() };
-
+fn evidence_without_watermarks_proves_nothing_about_a_login_and_spoils_no_later_evidence() {
     for meets_holder_again in [false, true] {
         let [mut holder, mut reporter] = [1, 2].map(store);
         let _ = holder.put("lasting", Vec::new(), None, WALL);
         let _ = holder.put("login", Vec::new(), Some(LOGIN_TTL_MS), WALL);
-        exchange_as((&mut reporter, older()), (&mut holder, older()), WALL);
+        exchange(&mut reporter, &mut holder, WALL);
+
+        // As after a start from files that have no watermarks.
+        reporter.proof.restore_watermarks(None);
         let evidence = Vec::from_iter(reporter.proof.version_vector.all());
         assert_eq!(evidence, [VectorItem { node: 1, revision: 2, has_watermarks: false }]);
 

@@ -6,7 +6,7 @@ use gossip_sidecar::internals::core::store::{
     Bucket, FAN_OUT, Item, NodeRevision, Size, Timestamp, Version, WallTime,
 };
 use gossip_sidecar::internals::core::wire::{
-    Extension, Hello, MapStatus, Message, ReadError, Refusal, Subtree, WIRE_VERSIONS,
+    Departure, Extension, Hello, MapStatus, Message, ReadError, Refusal,
 };
 
 #[test]
@@ -14,7 +14,7 @@ fn the_text_of_each_message_is_pinned() {
     let version = Version::new(Timestamp::from_unix_ms(0x019a_bcde_f011), 1, 0x1a2b_3c4d);
     let item = |hash| Item { hash, version };
     let hello = Hello {
-        version: 1,
+        version: 2,
         cluster: "default".into(),
         node: 0x1a2b_3c4d,
         clock: WallTime::from_unix_ms(0x019a_bcde_f012),
@@ -27,8 +27,8 @@ fn the_text_of_each_message_is_pinned() {
     children[15] = Some(u32::MAX);
     let leaf = 0x00a1_c0ff_ee01_2345;
     let bucket = Bucket::of(leaf, 3);
-    let pins: [(Message, &[u8]); 54] = [
-        (Message::Hello(hello), b"hello 1 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
+    let pins: [(Message, &[u8]); 52] = [
+        (Message::Hello(hello), b"hello 2 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
         (Message::Starting, b"starting\n"),
         (Message::Draining, b"draining\n"),
         (Message::Full(1_000), b"full 1000\n"),
@@ -49,7 +49,6 @@ fn the_text_of_each_message_is_pinned() {
             Message::Peers(vec![[10, 244, 1, 17].into(), [0xfd00, 0, 0, 0, 0, 0, 1, 0x2a].into()]),
             b"peers 10.244.1.17 fd00::1:2a\n",
         ),
-        (Message::Relay(Subtree { tree: 1, size: 48 }), b"relay 1 48\n"),
         (Message::Extension(Extension::Push(0)), b"?news 0\n"),
         (Message::Extension(Extension::Name("shop-1".into())), b"?name shop-1\n"),
         (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
@@ -65,10 +64,12 @@ fn the_text_of_each_message_is_pinned() {
             b"?silent 10.0.0.1 10.0.0.2\n",
         ),
         (
-            Message::Extension(Extension::Left { address: [10, 0, 0, 1].into(), ago_ms: 250 }),
+            Message::Extension(Extension::Left(Departure {
+                address: [10, 0, 0, 1].into(),
+                ago_ms: 250,
+            })),
             b"?left 10.0.0.1 250\n",
         ),
-        (Message::Extension(Extension::Mixed { ago_ms: 0 }), b"?mixed 0\n"),
         (
             Message::Extension(Extension::Keeps { ttl_ms: 7, pod: [10, 0, 0, 1].into() }),
             b"?keeps 7 10.0.0.1\n",
@@ -143,7 +144,7 @@ fn the_text_of_each_message_is_pinned() {
 #[test]
 fn each_message_has_one_form() {
     let accepted = [
-        "hello 1 c 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
         "cut 1a2b3c4d\n",
         "seen 1a2b3c4d:7\n",
         "recent 019abcdef0110001-1a2b3c4d 1\nk\n",
@@ -184,20 +185,20 @@ fn each_message_has_one_form() {
 #[test]
 fn each_number_has_one_form() {
     for bad in [
-        "hello 1 c 1A2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
-        "hello 1 c a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 01a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 19abcdef012 3 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 0019abcdef012 3 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 03 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 +3 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 -3 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 3a 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012  00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 18446744073709551616 00d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 3 0d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 3 000d5a6a1b2c3d4e5\n",
-        "hello 1 c 1a2b3c4d 019abcdef012 3\n",
+        "hello 2 c 1A2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 01a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 19abcdef012 3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 0019abcdef012 3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 03 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 +3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 -3 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 3a 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012  00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 18446744073709551616 00d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 3 0d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 3 000d5a6a1b2c3d4e5\n",
+        "hello 2 c 1a2b3c4d 019abcdef012 3\n",
         "starting 1\n",
         "draining \n",
         "Draining\n",
@@ -215,13 +216,6 @@ fn each_number_has_one_form() {
         "seen a2b3c4d:7\n",
         "seen 00000002:1 00000001:1\n",
         "seen 00000001:1 00000001:2\n",
-        "relay 2 1\n",
-        "relay 01 1\n",
-        "relay 0 +1\n",
-        "relay 0 4294967296\n",
-        "relay 0\n",
-        "relay 0 1 1\n",
-        "relay\n",
         "?news\n",
         "?news 256\n",
         "pass\n",
@@ -338,8 +332,8 @@ fn items_and_hashes_must_ascend() {
 fn another_protocol_version_is_told_apart_from_bad_grammar() {
     let hello =
         |version: &str| format!("hello {version} c 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n");
-    for version in WIRE_VERSIONS {
-        assert!(read(hello(&version.to_string()).as_bytes()).is_ok());
+    for version in ["1", "2"] {
+        assert!(read(hello(version).as_bytes()).is_ok());
     }
 
     // What follows another version's number is not judged: its grammar is unknown.

@@ -122,7 +122,7 @@ fn keys_and_values_beyond_their_limits_are_refused() {
 
 #[test]
 fn a_cluster_name_is_one_short_word() {
-    let hello = |name: &str| format!("hello 1 {name} 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n");
+    let hello = |name: &str| format!("hello 2 {name} 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n");
     let longest = "c".repeat(MAX_CLUSTER_BYTES);
 
     for good in ["a", "A-b_c.9", &longest] {
@@ -143,7 +143,7 @@ fn a_cluster_name_is_one_short_word() {
 fn times_past_the_end_of_time_are_refused() {
     let last = Timestamp::LAST_VALID;
     for good in [
-        format!("hello 1 c 1a2b3c4d {last:012x} 3 00d5a6a1b2c3d4e5\n"),
+        format!("hello 2 c 1a2b3c4d {last:012x} 3 00d5a6a1b2c3d4e5\n"),
         format!("del {last:012x}ffff-ffffffff 0\n\n"),
         format!("recent {last:012x}ffff-ffffffff 0\n\n"),
     ] {

@@ -2,7 +2,7 @@
 
 mod round_trip;
 mod attributes;
-mod dialect;
+mod sequences;
 mod fuzzing;
 mod grammar;
 mod limits;

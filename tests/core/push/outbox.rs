@@ -6,10 +6,7 @@
 use super::messages;
 use crate::simulator::addresses::to_address;
 use crate::support::{NOW, WALL, store, value, values};
-use gossip_sidecar::internals::core::exchange::{
-    FULL_PIECE_BYTES,
-    PushAgreement::{self, Agreed, Declined},
-};
+use gossip_sidecar::internals::core::exchange::FULL_PIECE_BYTES;
 use gossip_sidecar::internals::core::push::{
     Batch, Branch, Delivery, MAX_PUSH_RECORD_BYTES, Outbox,
 };
@@ -22,6 +19,10 @@ const LEAF: SocketAddr = to_address(1);
 const NEW_FORWARDER: SocketAddr = to_address(9);
 const BRANCHES: [Branch; 2] =
     [Branch { peer: FORWARDER, level: 4, height: 3 }, Branch { peer: LEAF, level: 1, height: 0 }];
+
+/// What an exchange shows of its peer.
+const FORWARDS: bool = true;
+const IS_LEAF: bool = false;
 
 /// The length of the store's list of recent updates.
 const KEPT_UPDATES: usize = 4_096;
@@ -68,11 +69,11 @@ impl Sender {
     }
 
     /// Runs an exchange that ends as given. Returns the height that the peer was asked to repair.
-    fn exchange(&mut self, peer: SocketAddr, delivery: Delivery, push: PushAgreement) -> u8 {
+    fn exchange(&mut self, peer: SocketAddr, delivery: Delivery, can_forward: bool) -> u8 {
         self.peers_to_push_to();
         let height = self.outbox.note_exchange_begun(peer);
         self.outbox.lend_link(peer);
-        self.outbox.note_exchange_ended(peer, delivery, push);
+        self.outbox.note_exchange_ended(peer, delivery, can_forward);
         height
     }
 }
@@ -158,7 +159,7 @@ fn a_large_record_goes_by_exchange_and_delays_no_small_one() {
 
     assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "b", "Ack(2)"]);
     assert_eq!(sender.newly_unserved(), [FORWARDER]);
-    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, FORWARDS), 3);
     assert!(sender.newly_unserved().is_empty());
 
     sender.put("c", MAX_PUSH_RECORD_BYTES - 1);
@@ -188,7 +189,7 @@ fn a_peer_that_falls_off_the_list_is_repaired_and_the_others_do_not_notice() {
     }
 
     assert_eq!(sender.newly_unserved(), [FORWARDER]);
-    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, FORWARDS), 3);
     assert!(sender.peers_to_push_to().is_empty());
 }
 
@@ -211,8 +212,8 @@ fn an_exchange_serves_a_leaf_and_only_opens_the_link_to_a_forwarder() {
     }
     assert_eq!(sender.newly_unserved(), [FORWARDER, LEAF]);
 
-    assert_eq!(sender.exchange(LEAF, Delivery::Whole, Declined), 0);
-    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 0);
+    assert_eq!(sender.exchange(LEAF, Delivery::Whole, IS_LEAF), 0);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, FORWARDS), 0);
     assert_eq!(sender.peers_to_push_to(), [FORWARDER]);
     assert_eq!(sender.batch(FORWARDER), ["Pass(3)", "a", "Ack(1)"]);
 }
@@ -244,10 +245,10 @@ fn a_failed_exchange_is_repeated_until_the_peer_counts_as_dead() {
     sender.put("a", 1);
     sender.batch(LEAF);
 
-    sender.exchange(LEAF, Delivery::Failed, Declined);
+    sender.exchange(LEAF, Delivery::Failed, IS_LEAF);
     assert!(sender.peers_to_push_to().contains(&LEAF), "the link may have lost it");
 
-    sender.exchange(LEAF, Delivery::GivenUp, Declined);
+    sender.exchange(LEAF, Delivery::GivenUp, IS_LEAF);
     assert!(!sender.peers_to_push_to().contains(&LEAF));
 }
 
@@ -259,17 +260,17 @@ fn a_repair_is_asked_for_until_a_forwarder_has_had_all_of_it() {
 
     sender.outbox.repair(4);
 
-    assert_eq!(sender.exchange(FORWARDER, Delivery::Failed, Declined), 3);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Failed, IS_LEAF), 3);
     assert_eq!(
-        sender.exchange(FORWARDER, Delivery::Whole, Declined),
+        sender.exchange(FORWARDER, Delivery::Whole, IS_LEAF),
         3,
         "the forwarder has not accepted it"
     );
-    assert_eq!(sender.exchange(FORWARDER, Delivery::Partial, Agreed), 3);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Partial, FORWARDS), 3);
     assert_eq!(sender.newly_unserved(), [LEAF], "the scheduler paces continuations");
 
-    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 3);
-    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, Agreed), 0);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, FORWARDS), 3);
+    assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, FORWARDS), 0);
 }
 
 #[test]
@@ -279,22 +280,18 @@ fn a_new_forwarder_takes_over_a_repair_that_is_under_way() {
     sender.outbox.note_exchange_begun(FORWARDER);
     sender.outbox.set_branches(vec![Branch { peer: NEW_FORWARDER, ..BRANCHES[0] }]);
 
-    assert_eq!(sender.exchange(NEW_FORWARDER, Delivery::Whole, Agreed), 3);
+    assert_eq!(sender.exchange(NEW_FORWARDER, Delivery::Whole, FORWARDS), 3);
 }
 
 #[test]
-fn a_forwarder_that_never_gets_a_link_is_asked_to_repair_and_then_given_up() {
+fn a_forwarder_that_gets_no_link_from_one_exchange_is_asked_to_repair_in_the_next() {
     let mut sender = Sender::new();
     sender.put("a", 1);
 
-    let mut attempts = Vec::new();
-    for _ in 0..4 {
-        sender.peers_to_push_to();
+    for height in [0, 3] {
+        assert!(sender.peers_to_push_to().contains(&FORWARDER));
         sender.outbox.note_missing_link(FORWARDER);
-        let height = sender.outbox.note_exchange_begun(FORWARDER);
-        sender.outbox.note_exchange_ended(FORWARDER, Delivery::Whole, Declined);
-        attempts.push((height, sender.outbox.fails_to_forward(FORWARDER)));
+        assert_eq!(sender.exchange(FORWARDER, Delivery::Whole, FORWARDS), height);
     }
-
-    assert_eq!(attempts, [(0, false), (0, false), (3, false), (3, true)]);
+    assert!(!sender.peers_to_push_to().contains(&FORWARDER));
 }

@@ -69,9 +69,8 @@ fn after_each_offline_reboot_a_pod_serves_after_35_s_if_its_files_hold_the_map()
     }
 }
 
-/// Among old releases, a new pod would assume that a pod which it has never reached has left.
 #[test]
-fn pods_that_find_each_other_again_after_frozen_dns_do_not_pass_for_an_old_release() {
+fn a_pod_that_was_forgotten_under_frozen_dns_is_awaited_again_also_by_a_new_pod() {
     let mut simulator = serving(Settings { dns_cache_us: 0, ..settings(1, true) });
 
     // A dead member leaves room in the pool for a connection to a former member.

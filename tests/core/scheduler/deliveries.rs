@@ -7,7 +7,7 @@
 use super::pod::Pod;
 use crate::simulator::addresses::{to_address, to_number};
 use crate::support::{WALL, store};
-use gossip_sidecar::internals::core::exchange::{Claimed, ExchangeKind, PushAgreement, Summary};
+use gossip_sidecar::internals::core::exchange::{Claimed, ExchangeKind, Summary};
 use gossip_sidecar::internals::core::gossip::{Action, Event, Outcome, SyncDemand};
 use gossip_sidecar::internals::core::push::Batch;
 use gossip_sidecar::internals::core::store::Store;
@@ -106,11 +106,11 @@ impl Writer {
 }
 
 fn taking_pushes() -> Summary {
-    Summary { push: PushAgreement::Agreed, ..Summary::default() }
+    Summary { has_agreed_on_push: true, ..Summary::default() }
 }
 
-fn of_older_release() -> Summary {
-    Summary { push: PushAgreement::Declined, ..Summary::default() }
+fn taking_no_pushes() -> Summary {
+    Summary { has_agreed_on_push: false, ..Summary::default() }
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn without_links_the_highest_levels_go_first_and_four_at_a_time() {
 fn late_exchanges_leave_room_for_others_up_to_a_limit() {
     let mut writer = Writer::with_undelivered_write(127);
     for peer in 1..=127 {
-        writer.pod.succeeds_with(peer, Summary::default());
+        writer.pod.succeeds_with(peer, taking_pushes());
     }
 
     assert_eq!(writer.calls_at(1).len(), 4);
@@ -182,7 +182,7 @@ fn there_are_never_two_exchanges_with_one_peer() {
     writer.write();
     assert!(writer.calls_at(2).is_empty());
 
-    writer.pod.succeeds_with(1, of_older_release());
+    writer.pod.succeeds_with(1, taking_no_pushes());
     assert_eq!(writer.calls_at(3), [1], "for the second write");
 }
 
@@ -224,10 +224,10 @@ fn a_distant_forwarder_has_three_times_as_long_as_its_last_exchange_took() {
 }
 
 #[test]
-fn a_peer_that_fails_or_is_full_or_of_an_older_release_is_no_forwarder() {
+fn a_peer_that_fails_or_is_full_or_takes_no_pushes_is_no_forwarder() {
     let ends: [fn(&mut Writer); 3] = [
         |writer| writer.pod.fails(16),
-        |writer| writer.pod.succeeds_with(16, of_older_release()),
+        |writer| writer.pod.succeeds_with(16, taking_no_pushes()),
         |writer| {
             writer.pod.succeeds_with(
                 16,
@@ -276,15 +276,12 @@ fn a_busy_leaf_is_tried_until_it_has_the_write() {
 }
 
 #[test]
-fn a_new_connection_gets_one_more_exchange_to_become_a_link() {
+fn one_exchange_delivers_a_write_to_a_leaf_and_opens_its_link() {
     let mut writer = Writer::with_undelivered_write(1);
+    assert_eq!(writer.finish_calls(), [1]);
 
-    for now_ms in [1, 2] {
-        assert_eq!(writer.calls_at(now_ms), [1]);
-
-        writer.pod.succeeds_with(1, Summary::default());
-    }
-    assert!(writer.calls_at(3).is_empty(), "its connections are not kept");
+    writer.write();
+    assert!(writer.calls_at(1).is_empty());
 }
 
 #[test]

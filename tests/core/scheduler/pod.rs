@@ -3,7 +3,7 @@
 use super::{HOUR_MS, KNEW_IT, OWN};
 use crate::simulator::addresses::{to_address, to_addresses, to_numbers};
 use fastrand::Rng;
-use gossip_sidecar::internals::core::exchange::{Claimed, Completeness, PushAgreement, Summary};
+use gossip_sidecar::internals::core::exchange::{Claimed, Completeness, Summary};
 use gossip_sidecar::internals::core::gossip::{
     Action, Awaited, Discovery, Environment, Event, Failure, Members, NameKind, Outcome,
     Resolution, Scheduler, SyncDemand,
@@ -106,7 +106,7 @@ impl Pod {
 
         if outcome.is_success() {
             let summary = Summary {
-                push: PushAgreement::Agreed,
+                has_agreed_on_push: true,
                 claimed: Claimed { node: Some(address), ..Claimed::default() },
                 ..Summary::default()
             };

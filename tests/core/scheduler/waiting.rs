@@ -4,7 +4,7 @@
 use super::pod::Pod;
 use super::{HOUR_MS, KNEW_IT, calls_at, calls_until, open_next, peers, sorted, started_pod};
 use crate::simulator::addresses::to_number;
-use gossip_sidecar::internals::core::exchange::{PushAgreement, Summary};
+use gossip_sidecar::internals::core::exchange::Summary;
 use gossip_sidecar::internals::core::gossip::{Action, Outcome, SyncDemand};
 
 fn everyone(count: u32) -> Vec<u32> {
@@ -105,7 +105,7 @@ fn a_later_write_has_everyone_called_at_once_unless_their_calls_have_covered_it(
     for (peer, revision) in [(quick, 1), (slow, 2)] {
         pod.succeeds_with(
             peer,
-            Summary { revision, push: PushAgreement::Agreed, ..Summary::default() },
+            Summary { revision, has_agreed_on_push: true, ..Summary::default() },
         );
     }
     assert_eq!(peers(&calls_at(&mut pod, 51, |_| KNEW_IT)), [quick]);

@@ -336,7 +336,7 @@ fn now_ms() -> u64 {
 }
 
 fn hello() -> String {
-    format!("hello 1 {CLUSTER} 00000bad {:012x} 0 0000000000000000\n", now_ms())
+    format!("hello 2 {CLUSTER} 00000bad {:012x} 0 0000000000000000\n", now_ms())
 }
 
 /// The first message of a member's encrypted call, as an eavesdropper would record it.

@@ -86,7 +86,7 @@ fn version_prints_the_versions_the_commit_and_the_architecture() {
         let text = stdout(&output);
 
         assert!(text.starts_with(&format!("gossip-sidecar {version} (commit ")), "{text}");
-        assert!(text.contains(", wire protocol 1 and 2, "), "{text}");
+        assert!(text.contains(", wire protocol 2, "), "{text}");
         assert!(text.ends_with(&format!(", {arch})\n")), "{text}");
         assert_eq!(output.status.code(), Some(0));
     }

@@ -52,7 +52,7 @@ impl Capture {
             "a value from there",
             "a value from here",
         ];
-        let protocol = [CLUSTER, "hello 1 ", "done "];
+        let protocol = [CLUSTER, "hello 2 ", "done "];
         let mut secrets: Vec<String> =
             entries.into_iter().chain(protocol).map(String::from).collect();
         for node in [&initiator, &responder] {

@@ -37,7 +37,7 @@ fn fresh_key() -> Key {
 
 /// The hello of a node with an empty store.
 fn hello(cluster: &str) -> String {
-    format!("hello 1 {cluster} 00000007 {:012x} 0 0000000000000000\n", clock_ms())
+    format!("hello 2 {cluster} 00000007 {:012x} 0 0000000000000000\n", clock_ms())
 }
 
 /// The first turn of a node that brings nothing.

@@ -117,6 +117,12 @@ fn an_answer_fits_no_call_but_its_own() {
     let file = file_with(&[&key]);
     let (node, listener) = initiator(&file);
 
+    let encrypt = |session: &mut Session, payload: &[u8]| {
+        let mut frame = vec![0; MAX_FRAME_BYTES];
+        let length = session.encrypt(payload, &mut frame).expect("it is short enough");
+        frame[..length].to_vec()
+    };
+
     let answer_to = |call: &[u8]| {
         let mut payload = vec![0; MAX_MESSAGE_BYTES];
         let (mut session, _) = Session::respond(
@@ -126,28 +132,28 @@ fn an_answer_fits_no_call_but_its_own() {
             &mut payload,
         )
         .expect("it has the key");
-        let mut frame = vec![0; MAX_FRAME_BYTES];
-        let length =
-            session.encrypt(b"done 00000009 0 0\n", &mut frame).expect("it is short enough");
-        frame[..length].to_vec()
+        let answer = encrypt(&mut session, b"");
+        (session, answer)
     };
 
     let accept_call = || {
         let (mut stream, _) = listener.accept().expect("the node calls");
-        let answer = answer_to(&read_frame(&mut stream).expect("a whole frame"));
-        (stream, answer)
+        let (session, answer) = answer_to(&read_frame(&mut stream).expect("a whole frame"));
+        (stream, session, answer)
     };
 
-    let (first, withheld) = accept_call();
+    let (first, _, withheld) = accept_call();
     assert_eq!(close_and_read(first), b"", "no answer gets no proof");
 
-    let (mut second, _) = accept_call();
+    let (mut second, _, _) = accept_call();
     second.write_all(&withheld).expect("the node reads");
     assert_eq!(close_and_read(second), b"", "the answer to another call gets no proof");
 
-    let (mut third, answer) = accept_call();
+    let (mut third, mut session, answer) = accept_call();
     third.write_all(&answer).expect("the node reads");
-    assert_ne!(close_and_read(third), b"", "the right answer gets the proof");
+    let proof = read_frame(&mut third).expect("the right answer gets the proof");
+    assert!(matches!(session.decrypt(&proof[LENGTH_BYTES..], &mut []), Ok(0)));
+    third.write_all(&encrypt(&mut session, b"done 00000009 0 0\n")).expect("the node reads");
 
     eventually("the third call is complete", || same(node.count("nOutSyncs"), 1));
     assert_eq!(node.count("nFailedOutSyncs"), 2);

@@ -156,7 +156,7 @@ fn malformed_requests_are_refused_and_block_nobody() {
         b"GET /map?k=a HTTP/1.1\r\nExpect: the unexpected\r\n\r\n",
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\r\n\r\n",
         b"GET /map?k=\xff\xfe HTTP/1.1\r\n\r\n",
-        b"hello 1 default 00000001 019abcdef012 0 0000000000000000\n\n",
+        b"hello 2 default 00000001 019abcdef012 0 0000000000000000\n\n",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
     ] {
         let client = node.send(bytes);

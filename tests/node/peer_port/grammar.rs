@@ -16,7 +16,7 @@ fn bad_grammar_is_refused_and_changes_nothing() {
 
     let after_hello = [
         "junk\n",
-        "hello 1\n",
+        "hello 2\n",
         "put\n",
         "put 019abcdef0110000-1a2b3c4d 1\n",
         "put 019abcdef0110000-1a2b3c4d -1 1\n",
@@ -38,8 +38,7 @@ fn bad_grammar_is_refused_and_changes_nothing() {
         "cut 0\n",
         "at x\n",
         "seen 0:0\n",
-        "relay 2 1\n",
-        "relay 0 99999999999\n",
+        "relay 0 1\n",
         "lack 0\n",
         "refuse something\n",
         "done 00000001 --1 0\n",
@@ -47,7 +46,7 @@ fn bad_grammar_is_refused_and_changes_nothing() {
         "missing \n",
         "full\n",
         "full -1\n",
-        "?\n",
+        "?news\n",
     ];
 
     let mut refused = 0;
@@ -63,12 +62,12 @@ fn bad_grammar_is_refused_and_changes_nothing() {
         "junk\n",
         "\r\n",
         "done 00000001 --1 0\n",
-        "hello 1 default 00000001\n",
-        "hello 1 bad/name 00000001 019abcdef012 0 0000000000000000\n",
-        "hello 1 default 0000001 019abcdef012 0 0000000000000000\n",
-        "hello 1 default 00000001 ffffffffffff 0 0000000000000000\n",
-        "hello 1 default 00000001 019abcdef012 -1 0000000000000000\n",
-        "HELLO 1 default 00000001 019abcdef012 0 0000000000000000\n",
+        "hello 2 default 00000001\n",
+        "hello 2 bad/name 00000001 019abcdef012 0 0000000000000000\n",
+        "hello 2 default 0000001 019abcdef012 0 0000000000000000\n",
+        "hello 2 default 00000001 ffffffffffff 0 0000000000000000\n",
+        "hello 2 default 00000001 019abcdef012 -1 0000000000000000\n",
+        "HELLO 2 default 00000001 019abcdef012 0 0000000000000000\n",
     ] {
         assert_eq!(send_and_read(&node, text), "refuse grammar\n", "{text:?}");
         refused += 1;
@@ -125,14 +124,14 @@ fn false_counts_and_lengths_are_refused_or_harmless() {
         format!("lack{}\n", hashes(1)),
         format!("put {version} 18446744073709551615 18446744073709551615\n"),
         format!("put {version} 3 99999999999999999999\n"),
-        "relay 0 4294967296\n".to_owned(),
+        "?news 256\n".to_owned(),
         "at 18446744073709551616\n".to_owned(),
     ] {
         assert_refused(format!("{greeting}{line}"));
     }
 
     let hello_with = |count: &str| {
-        format!("hello 1 default 00000001 {:012x} {count} ffffffffffffffff\n", clock_ms())
+        format!("hello 2 default 00000001 {:012x} {count} ffffffffffffffff\n", clock_ms())
     };
     for count in ["18446744073709551616", "-1", "1e9"] {
         assert_refused(hello_with(count));
@@ -146,7 +145,7 @@ fn false_counts_and_lengths_are_refused_or_harmless() {
         for lie in [
             "\n\n".to_owned(),
             format!("recent {version} 0\n\n").repeat(16) + "\n\n",
-            "relay 0 4294967295\n\n\n".to_owned(),
+            "?news 255\n\n\n".to_owned(),
         ] {
             let reply = send_and_read(&node, hello_with(count) + &lie);
             assert!(reply.contains("done "), "{count} {lie:?}: {reply:?}");
@@ -169,7 +168,7 @@ fn random_bytes_change_nothing() {
 
     let mut rng = fastrand::Rng::with_seed(11);
     let words = [
-        "hello 1 default ",
+        "hello 2 default ",
         "put ",
         "del ",
         "list - ",

@@ -10,9 +10,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// A first turn in version 2 of the protocol, which supports push.
 fn first_turn(lines: &str) -> String {
-    hello("default", "00000007").replace("hello 1", "hello 2") + lines + "\n"
+    hello("default", "00000007") + lines + "\n"
 }
 
 /// Sends text, and returns the reply up to a line that begins with `last`. Whenever the node ends a

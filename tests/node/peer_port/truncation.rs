@@ -37,7 +37,7 @@ fn half_closed_exchanges_count_as_broken_and_end_at_once() {
 
     let mut broken = 0;
     for sent in [
-        "hello 1".to_owned(),
+        "hello 2".to_owned(),
         greeting.clone(),
         format!("{greeting}list"),
         format!("{greeting}put {version} 3 5\nke"),

@@ -43,7 +43,8 @@ impl dyn SaverHost + '_ {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SaveReason {
     Running,
-    /// The last save leaves everything in the snapshot, since release 0.2.0 reads no journal.
+    /// The last save leaves everything in the snapshot. So the next start replays no journal, and a
+    /// copy of that one file holds the whole map.
     Exit,
 }
 
