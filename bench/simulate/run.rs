@@ -2,7 +2,7 @@
 
 use crate::plan::Plan;
 use crate::simulator::{Counters, Settings, Simulator};
-use gossip_sidecar::internals::core::gossip::dns_lag_ms;
+use gossip_sidecar::internals::core::gossip::{USUAL_CACHE_MS, dns_lag_ms};
 use std::time::Instant;
 
 /// Limits in simulated time.
@@ -81,7 +81,7 @@ fn warm_up(simulator: &mut Simulator, plan: &Plan, writer: usize) {
 
     // While DNS may lag, a new node asks each peer that it calls for the addresses of other nodes.
     // The traffic of that time is not typical.
-    simulator.run_for(dns_lag_ms(None) * 1000);
+    simulator.run_for(dns_lag_ms(USUAL_CACHE_MS) * 1000);
 
     // An earlier write opens the connections along which the writer's pushes travel.
     simulator.put(writer, "older", b"something");

@@ -60,9 +60,8 @@ pub struct Config {
     pub is_service_set: bool,
     /// Where to look for the pods that are serving: `READY_DNS_NAME`. Empty if it is unset.
     pub ready_service: Vec<Host>,
-    /// How long DNS caches an answer, if the user has said so. If unset, a pod waits for its DNS
-    /// record a little less than the default implies, since older startup probes allow only 30 s.
-    pub dns_cache_time: Option<Duration>,
+    /// How long DNS caches an answer.
+    pub dns_cache_time: Duration,
     pub pod_ip: Option<IpAddr>,
     pub pod_name: Option<String>,
     pub cluster: Box<str>,
@@ -134,7 +133,7 @@ impl Config {
             service: setting("SERVICE_DNS_NAME").hosts(peer_port)?,
             is_service_set: is_set("SERVICE_DNS_NAME"),
             ready_service: setting("READY_DNS_NAME").hosts(peer_port)?,
-            dns_cache_time: setting("DNS_CACHE_TIME").optional_duration(Duration::ZERO, HOUR)?,
+            dns_cache_time: setting("DNS_CACHE_TIME").duration(Duration::ZERO, HOUR)?,
             pod_ip: setting("MY_POD_IP").optional_ip()?,
             pod_name: setting("MY_POD_NAME").optional_text(),
             cluster: setting("CLUSTER").cluster_name()?,

@@ -87,8 +87,8 @@ pub const SETTINGS: [Setting; 37] = [
     Setting {
         name: "DNS_CACHE_TIME",
         default: "30s",
-        help: "how long your DNS caches answers; if set, a new pod waits 5 s more than this to \
-               appear in DNS",
+        help: "how long your DNS caches answers; a new pod waits 5 s more than this to appear in \
+               DNS",
     },
     Setting {
         name: "MY_POD_IP",

@@ -40,7 +40,7 @@ joining "a degraded pod counts as stalled" exchange/conclusions.rs 'claimed.map_
 joining "a pod counts as stalled by an old answer" gossip/membership/confirmations.rs 'call.revision >= self.revision &&' ''
 joining "a pod counts as stalled by its word alone" gossip/membership/confirmations.rs '&& !self.members.may_be_serving(member, now_ms)' ''
 
-joining "a guest does not outwait the DNS cache" gossip/lifecycle/readiness.rs 'return members.discovery.is_cache_time_declared()' 'return false'
+joining "a guest does not outwait the DNS cache" gossip/lifecycle/readiness.rs 'return members.admitted_ms().is_none()' 'return false'
 joining "guests take themselves for the group" gossip/lifecycle/readiness.rs '= !self.is_guest_by_dns(members)' '= true'
 
 site() { mutation "small sites: $1" "src/core/gossip/$2" "${@:3}" --test core_tests scenarios::small_sites; }

@@ -45,7 +45,7 @@ scenario stranded "a write is acknowledged before others have it" '^   FAILED: L
 planted "a node that has just started is ready" '^   FAILED: Early: it was ready' src/core/gossip/lifecycle/readiness.rs \
     'uptime_ms >= self.timed_out_at_ms(members, uptime_ms)' 'uptime_ms * 0 == 0'
 planted "a node that starts says that a key is absent" '^   FAILED: Early: it did not say' src/core/gossip/lifecycle/readiness.rs \
-    'self.is_searching() && may_have_peers' 'false && may_have_peers'
+    '!self.is_ready() && may_have_peers' 'false && may_have_peers'
 # The new pod is ready before it has met anybody. If the old pods do not find it in time, that ends the run before the checker's turn.
 scenario dns-cache "a DNS answer without the pod is believed" '^   FAILED: Early|handed over to nobody' src/core/gossip/lifecycle/readiness.rs \
     'self.stale_dns_at_ms = Some(uptime_ms);' ''

@@ -333,7 +333,7 @@ impl GossipLoop {
         let GossipState { members, lifecycle, rejoin, .. } = state;
         let demand = if lifecycle.is_draining() || rejoin.keeps_peers_waiting(now_ms) {
             SyncDemand::LastChance
-        } else if awaited.is_some() || lifecycle.is_searching() {
+        } else if awaited.is_some() || !lifecycle.is_ready() {
             SyncDemand::Normal
         } else {
             SyncDemand::None

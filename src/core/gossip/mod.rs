@@ -28,8 +28,8 @@ pub use lifecycle::{
 pub use membership::{
     Awaited, CLOCK_WARNING_MS, ClockFault, Deletion, Discovery, Environment, Failure, LargerPod,
     Member, Members, NameKind, Process, ReplicaAcks, ReplicaCount, Replication, Resolution,
-    SETTLED_MS, SyncPoint, Transition, Transitions, answer_about_peers, dns_lag_ms, group,
-    is_own_address,
+    SETTLED_MS, SyncPoint, Transition, Transitions, USUAL_CACHE_MS, answer_about_peers, dns_lag_ms,
+    group, is_own_address,
 };
 pub use schedule::{Action, Event, MAX_OPENED, Outcome, Scheduler, SyncDemand, TokenBucket};
 pub use state::{CallEffects, GossipState};

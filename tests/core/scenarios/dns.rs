@@ -64,19 +64,17 @@ fn a_pod_is_not_alone_while_another_name_has_no_answer() {
 }
 
 #[test]
-fn new_pods_wait_for_a_cached_nxdomain_but_pass_their_startup_probe() {
+fn new_pods_outwait_a_cached_nxdomain_and_then_start() {
     let mut simulator = Simulator::new(Settings { starts_ready: false, ..Settings::default() });
     simulator.dns_faults[0] = Some(DnsFault::Denial);
     simulator.put(0, "key", b"value");
-    simulator.run_for(27 * SECOND_US);
+    simulator.run_for(30 * SECOND_US);
     assert!(simulator.nodes.iter().all(|node| !node.is_ready()));
-
-    simulator.run_for(2 * SECOND_US);
-    simulator.check_ready();
-    simulator.run_for(SECOND_US);
 
     simulator.repair_dns();
     assert!(simulator.run_until_equal(SECOND_US));
+    simulator.run_for(SECOND_US);
+    simulator.check_ready();
 }
 
 #[test]

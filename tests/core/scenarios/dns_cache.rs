@@ -81,9 +81,7 @@ impl Workload {
         let pod = self.simulator.join();
         self.pods.push(pod);
 
-        let is_declared = self.simulator.settings.declares_dns_cache;
-        let probe_us = if is_declared { 60 * SECOND_US } else { 30 * SECOND_US };
-        let killed_us = self.simulator.now_us() + probe_us;
+        let killed_us = self.simulator.now_us() + 60 * SECOND_US;
         while !self.simulator.nodes[pod].is_ready() {
             assert!(self.simulator.now_us() < killed_us, "pod {pod} fails its startup probe");
             self.run_for(STEP_US);
@@ -117,11 +115,7 @@ impl Workload {
                 self.stop_pod(old);
             }
             let new = self.start_pod();
-            let has_map = self.has(new, &self.acknowledged[0]);
-            assert!(
-                has_map || !self.simulator.settings.declares_dns_cache,
-                "{new} is ready, and empty"
-            );
+            assert!(self.has(new, &self.acknowledged[0]), "{new} is ready, and empty");
 
             self.pause();
             if strategy == Strategy::StartNewFirst {
@@ -140,7 +134,7 @@ impl Workload {
 
 /// Rolls a small workload out once or twice, and scales it in. It requires:
 ///
-/// - A pod passes its startup probe. If the DNS cache is declared, it has the map by then.
+/// - A pod passes its startup probe, and has the map by then.
 /// - No pod says that an old key is absent.
 /// - No acknowledged write is lost.
 fn quick_roll_outs(seed: u64, tally: &mut Tally) {
@@ -152,7 +146,6 @@ fn quick_roll_outs(seed: u64, tally: &mut Tally) {
         latency_us: [500, 5_000][draw.usize(..2)],
         dns_lag_us: draw.u64(..SECOND_US),
         dns_servers: draw.usize(1..=2),
-        declares_dns_cache: draw.bool(),
         two_addresses: draw.u32(..4) == 0,
         ..Settings::default()
     });
@@ -255,10 +248,12 @@ fn the_only_pod_waits_for_its_successor() {
 }
 
 #[test]
-fn a_pod_that_dns_never_lists_is_ready_in_time_but_may_lack_keys_until_the_cache_is_over() {
-    for (declares_dns_cache, ready_s) in [(false, 28), (true, 35)] {
+fn a_pod_that_dns_never_lists_is_ready_five_seconds_after_the_cache_time() {
+    for (declares_dns_cache, dns_cache_us, ready_s) in
+        [(false, CACHE_US, 35), (true, CACHE_US, 35), (true, 45 * SECOND_US, 50)]
+    {
         let settings = Settings { declares_dns_cache, starts_ready: false, ..Settings::default() };
-        let mut simulator = Simulator::new(Settings { dns_cache_us: CACHE_US, ..settings });
+        let mut simulator = Simulator::new(Settings { dns_cache_us, ..settings });
         for node in 0..3 {
             simulator.kill(node);
         }
@@ -266,10 +261,9 @@ fn a_pod_that_dns_never_lists_is_ready_in_time_but_may_lack_keys_until_the_cache
         let pod = simulator.join();
 
         simulator.run_for(SECOND_US / 2);
-        for second in 0..40 {
-            let node = &simulator.nodes[pod];
-            assert_eq!(node.is_ready(), second >= ready_s, "after {second} s");
-            assert_eq!(simulator.may_lack_keys(pod), second < 35, "after {second} s");
+        for second in 0..ready_s + 5 {
+            assert_eq!(simulator.nodes[pod].is_ready(), second >= ready_s, "after {second} s");
+            assert_eq!(simulator.may_lack_keys(pod), second < ready_s, "after {second} s");
             simulator.run_for(SECOND_US);
         }
     }

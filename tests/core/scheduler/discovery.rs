@@ -192,8 +192,8 @@ fn a_slow_snapshot_does_not_use_up_the_wait_for_a_denied_name() {
 #[test]
 fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
     for (answer, wait_ms) in [
-        (NoRecords, 28_000),
-        (Complete(to_addresses(&[1])), 28_000),
+        (NoRecords, 35_000),
+        (Complete(to_addresses(&[1])), 35_000),
         (Complete(to_addresses(&[OWN, 1])), 10_000),
         (Truncated(to_addresses(&[1])), 10_000),
         (Foreign(vec![to_address(1)]), 10_000),
@@ -221,7 +221,7 @@ fn only_an_answer_that_should_list_the_pod_prolongs_its_wait() {
 fn an_unconfirmed_denial_prolongs_the_wait_but_is_no_answer() {
     let members = members_after(&[Unconfirmed]);
 
-    assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 28_000);
+    assert_eq!(time_to_ready_ms(&members, DEFAULT_TIMEOUT), 35_000);
     assert!(!members.discovery.is_answered());
 }
 

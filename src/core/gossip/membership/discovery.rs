@@ -26,8 +26,8 @@ const OVERDUE_MS: u64 = 500;
 /// The first pause between look-ups while DNS does not list us yet. It grows with the uptime.
 const FIRST_PAUSE_MS: u64 = 200;
 
-/// How long DNS is assumed to cache an answer, or "no such name", unless `DNS_CACHE_TIME` is set.
-const USUAL_CACHE_MS: u64 = 30_000;
+/// How long DNS usually caches an answer, or "no such name": the default of `DNS_CACHE_TIME`.
+pub const USUAL_CACHE_MS: u64 = 30_000;
 
 /// Allows for the time from a pod's start to its DNS record, and from a fresh answer to our
 /// look-up.
@@ -46,8 +46,8 @@ pub struct Discovery {
     interval_ms: u64,
     /// The current time between the scheduler's rounds, which grows while nothing changes.
     round_ms: u64,
-    /// `DNS_CACHE_TIME`, if it is set.
-    declared_cache_ms: Option<u64>,
+    /// `DNS_CACHE_TIME`.
+    cache_ms: u64,
     /// The addresses at which others reach this node, in the order in which they became known.
     own: Vec<OwnAddress>,
     /// When the answers last stopped listing this node; 0 if they never have listed it.
@@ -109,7 +109,7 @@ impl Discovery {
             environment,
             interval_ms,
             round_ms: interval_ms,
-            declared_cache_ms: None,
+            cache_ms: USUAL_CACHE_MS,
             own: Vec::new(),
             unlisted_since_ms: 0,
             refresh_until_ms: 0,
@@ -118,8 +118,8 @@ impl Discovery {
     }
 
     /// Declares for how long DNS caches answers. A starting pod may then wait for that long.
-    pub fn with_cache_time(self, declared_cache_ms: Option<u64>) -> Self {
-        Self { declared_cache_ms, ..self }
+    pub fn with_cache_time(self, cache_ms: u64) -> Self {
+        Self { cache_ms, ..self }
     }
 
     pub fn with_ready_names(self, names: &[NameKind]) -> Self {
@@ -304,16 +304,12 @@ impl Discovery {
 
     /// For how long DNS caches an answer.
     pub(super) fn cache_ms(&self) -> u64 {
-        self.declared_cache_ms.unwrap_or(USUAL_CACHE_MS)
+        self.cache_ms
     }
 
     /// See [`dns_lag_ms`].
     pub fn lag_ms(&self) -> u64 {
-        dns_lag_ms(self.declared_cache_ms)
-    }
-
-    pub(crate) fn is_cache_time_declared(&self) -> bool {
-        self.declared_cache_ms.is_some()
+        dns_lag_ms(self.cache_ms)
     }
 }
 
@@ -416,10 +412,9 @@ impl Discovery {
     }
 }
 
-/// For how long after a pod's start or end DNS may fail to show the change. Takes `DNS_CACHE_TIME`,
-/// if that is set.
-pub fn dns_lag_ms(declared_cache_ms: Option<u64>) -> u64 {
-    declared_cache_ms.unwrap_or(USUAL_CACHE_MS) + CACHE_MARGIN_MS
+/// For how long after a pod's start or end DNS may fail to show the change. Takes `DNS_CACHE_TIME`.
+pub fn dns_lag_ms(cache_ms: u64) -> u64 {
+    cache_ms + CACHE_MARGIN_MS
 }
 
 /// For how long after `since_ms` all of these names have had empty answers; `None` if one has not.

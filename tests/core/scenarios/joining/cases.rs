@@ -344,21 +344,18 @@ fn guests_right_after_a_roll_out_outwait_the_dns_cache_at_any_address() {
 }
 
 #[test]
-fn a_guest_that_reaches_nobody_waits_no_longer_than_the_declared_cache_time() {
-    for (declares_dns_cache, wait_s) in [(true, 35), (false, 10)] {
-        let mut simulator =
-            behind_stale_dns(Settings { declares_dns_cache, ..usual_settings(0, 1) });
-        let guest = simulator.visit(Role::Guest);
-        simulator.partition(&[guest]);
+fn a_guest_that_reaches_nobody_waits_five_seconds_longer_than_the_cache_time() {
+    let mut simulator = behind_stale_dns(usual_settings(0, 1));
+    let guest = simulator.visit(Role::Guest);
+    simulator.partition(&[guest]);
 
-        simulator.run_for((wait_s - 1) * SECOND_US);
-        assert!(!simulator.nodes[guest].is_ready());
-        simulator.run_for(2 * SECOND_US);
-        assert!(simulator.nodes[guest].degraded_cause().is_some());
+    simulator.run_for(34 * SECOND_US);
+    assert!(!simulator.nodes[guest].is_ready());
+    simulator.run_for(2 * SECOND_US);
+    assert!(simulator.nodes[guest].degraded_cause().is_some());
 
-        simulator.run_for(3_600 * SECOND_US);
-        assert!(!simulator.nodes[guest].has_map(), "time gives a guest no map");
-    }
+    simulator.run_for(3_600 * SECOND_US);
+    assert!(!simulator.nodes[guest].has_map(), "time gives a guest no map");
 }
 
 #[test]
