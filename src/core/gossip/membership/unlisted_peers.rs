@@ -121,6 +121,11 @@ impl UnlistedPeers {
         self.unlisted.iter().any(|pod| pod.address == address && pod.standing == Standing::Joined)
     }
 
+    /// Whether our calls to this address have failed so often that it has stopped being a peer.
+    pub fn was_given_up(&self, address: SocketAddr) -> bool {
+        self.unlisted.iter().any(|pod| pod.address == address && pod.back_off.has_begun())
+    }
+
     pub fn mark_silent(&mut self, address: SocketAddr, now_ms: u64) {
         if let Some(unlisted_peer) = self.find(address) {
             unlisted_peer.standing = Standing::Silent;

@@ -395,14 +395,14 @@ fn a_new_pod_is_awaited_again_after_one_lost_packet_or_after_many() {
 #[test]
 fn a_caller_that_cannot_be_called_delays_a_write_for_each_of_three_calls_and_a_guest_none() {
     // A single pod calls its guests, since it has no other peers.
-    for (pods, role, most_delayed) in [(3, Role::Pod, 3), (3, Role::Guest, 0), (1, Role::Guest, 0)]
-    {
-        let mut simulator = behind_stale_dns(usual_settings(0, pods));
+    let cases = [(3, Role::Pod, 3), (3, Role::Guest, 0), (1, Role::Guest, 0)];
+    for (seed, (pods, role, most_delayed)) in seeds(120).zip(cases.into_iter().cycle()) {
+        let mut simulator = behind_stale_dns(usual_settings(seed, pods));
         let caller = simulator.visit(role);
         simulator.partition_one_way(&Vec::from_iter(0..pods));
 
         let delayed = delayed_writes(&mut simulator, Ready);
-        assert!(delayed <= most_delayed, "{pods} pods, {role:?}: {delayed}");
+        assert!(delayed <= most_delayed, "seed {seed}, {pods} pods, {role:?}: {delayed}");
         assert!(simulator.nodes[caller].store.live() > 0, "the caller has never called");
     }
 }
