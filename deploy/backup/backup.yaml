@@ -65,7 +65,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           initContainers:
             - name: gossip-sidecar
-              image: gossip-sidecar:0.10.0
+              image: gossip-sidecar:0.11.0
               imagePullPolicy: IfNotPresent
               restartPolicy: Always
               env:
@@ -96,7 +96,7 @@ spec:
                 readOnlyRootFilesystem: true
                 capabilities: {drop: ["ALL"]}
             - name: export
-              image: gossip-sidecar:0.10.0
+              image: gossip-sidecar:0.11.0
               imagePullPolicy: IfNotPresent
               # Each pod has a file of its own, because a Job that is started by hand ignores concurrencyPolicy.
               args: [export, --no-defaults, --output, /backup/.new-$(POD), --server, "127.0.0.1:4747"]

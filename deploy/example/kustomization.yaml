@@ -15,4 +15,4 @@ components:
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar
-    newTag: 0.10.0
+    newTag: 0.11.0

@@ -15,7 +15,7 @@ components:
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar
-    newTag: 0.10.0
+    newTag: 0.11.0
 patches:
   - patch: |
       apiVersion: apps/v1
