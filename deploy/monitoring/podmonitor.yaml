@@ -1,5 +1,5 @@
-# For the Prometheus operator. Scrapes every container named gossip-sidecar on the port named `health`, or on the port named
-# `metrics` in older manifests. That port serves /metrics, /healthz and /readyz, but not the map.
+# For the Prometheus operator. Scrapes every container named gossip-sidecar on the port named `health`. That port serves
+# /metrics, /healthz and /readyz, but not the map.
 # kube-prometheus-stack ignores this object unless you add its label `release`: see docs/METRICS.md.
 #
 # Without the operator, add these annotations to the pod template. Prometheus must be configured to discover pods by annotations, as
@@ -26,10 +26,6 @@ spec:
   podMetricsEndpoints:
     - port: health
       interval: 15s
-      # Keeps only the sidecar's container, since the application may also have ports named health or metrics.
-      relabelings:
-        - {action: keep, sourceLabels: [__meta_kubernetes_pod_container_name], regex: gossip-sidecar}
-    - port: metrics
-      interval: 15s
+      # Keeps only the sidecar's container, since the application may also have a port named health.
       relabelings:
         - {action: keep, sourceLabels: [__meta_kubernetes_pod_container_name], regex: gossip-sidecar}

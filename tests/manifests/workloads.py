@@ -31,7 +31,7 @@ INSTALL = ["only-labelled", "sidecar"]
 # Between them, these lists have every component of every kind.
 COMPONENT_LISTS = [
     ("Deployment", ["sidecar", "await-replacement", "budget", "allow-peers", "mesh", "mirror", "snapshots/claim"]),
-    ("Deployment", ["component", "ready", "snapshots", "sealed"]),
+    ("Deployment", ["component", "ready", "snapshots", "encryption"]),
     ("StatefulSet", folders_for("StatefulSet", "sidecar", "budget", "allow-peers", "mesh", "mirror", "snapshots/claim")),
     ("StatefulSet", ["statefulset", *folders_for("StatefulSet", "ready", "snapshots", "encryption")]),
     ("DaemonSet", folders_for("DaemonSet", "sidecar", "allow-peers", "mesh", "mirror", "snapshots/claim")),
