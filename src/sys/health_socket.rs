@@ -23,7 +23,7 @@ pub fn listen_beside(listener: &Socket) -> io::Result<Socket> {
 }
 
 /// Connects to the health socket of the HTTP listener at `server`. Fails at once if that sidecar is
-/// in another network namespace, is older than version 0.3, or has stopped accepting.
+/// in another network namespace, or has stopped accepting.
 pub fn connect(server: &SockAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM.nonblocking(), None)?;
     socket.connect(&address_for(server)?)?;

@@ -84,12 +84,12 @@ impl<'a> ApiClient<'a> {
         self.write("DELETE", target, None, &[])
     }
 
-    /// Asks the sidecar for its `MAX_VALUE_BYTES`. A sidecar before version 0.3 does not report it,
-    /// and is assumed to have the highest limit possible.
+    /// Asks the sidecar for its `MAX_VALUE_BYTES`.
     pub fn max_value_bytes(&self) -> CommandResult<usize> {
         let stats = self.get("/stats")?.require_success()?;
         let reported = stats.stat("maxValueBytes").and_then(|bytes| bytes.parse().ok());
-        Ok(reported.unwrap_or(MAX_VALUE_BYTES).min(MAX_VALUE_BYTES))
+        let reported = reported.ok_or_else(|| failed("/stats lacks maxValueBytes"))?;
+        Ok(MAX_VALUE_BYTES.min(reported))
     }
 
     /// Sends a write with the command's `--replicas`, `--wait`, `--if-match` and `--if-absent`.

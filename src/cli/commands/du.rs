@@ -98,14 +98,8 @@ impl Usage {
 
 /// The tombstones of the whole map. They cannot be listed, and so not be counted by folder.
 fn deleted_in(stats: &ClientResponse) -> Usage {
-    let number = |name| stats.stat(name)?.parse().ok();
-
-    let keys = number("tombstones").unwrap_or(0);
-    let bytes = number("tombstoneBytes");
-    if keys > 0 && bytes.is_none() {
-        note("this sidecar is too old to report the bytes of deleted keys; they are shown as 0");
-    }
-    Usage { keys, bytes: bytes.unwrap_or(0) }
+    let number = |name| stats.stat(name).and_then(|text| text.parse().ok()).unwrap_or(0);
+    Usage { keys: number("tombstones"), bytes: number("tombstoneBytes") }
 }
 
 #[derive(Default)]
