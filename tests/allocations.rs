@@ -6,11 +6,13 @@
 #[path = "core/support.rs"]
 mod support;
 
+use gossip_sidecar::internals::config::Config;
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Fresh, Next};
 use gossip_sidecar::internals::core::store::{
     Bucket, Entry, KnownToHave, Limits, Merged, Put, Store, Version, WallTime,
 };
 use gossip_sidecar::internals::core::wire::{Message, write_record};
+use gossip_sidecar::internals::daemon::{Secrets, serve};
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
 use std::io::{Read, Write};
@@ -213,14 +215,17 @@ fn connect_to_server() -> UnixStream {
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
 
     let server = std::thread::spawn(move || {
-        gossip_sidecar::serve(|name| match name {
+        let config = Config::new(|name| match name {
             "CLIENT_SOCKET" => Some(socket.clone()),
             "CLIENT_PORT" => Some("off".into()),
             "PEER_PORT" => Some(port.to_string()),
             "PEER_BIND" | "SERVICE_DNS_NAME" => Some("127.0.0.1".into()),
             "SYNC_INTERVAL" => Some("1h".into()),
             _ => None,
-        })
+        });
+        let config = config.unwrap();
+        let secrets = Secrets::load(&config).unwrap();
+        serve(config, secrets, &|_| {})
     });
 
     loop {

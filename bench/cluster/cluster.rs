@@ -4,7 +4,7 @@ use crate::harness::http::{Endpoint, Response, request_bytes};
 use crate::harness::listen_settings;
 use crate::harness::process::Process;
 use crate::harness::wait::poll;
-use gossip_sidecar::client::map_target;
+use gossip_sidecar::internals::cli::map_target;
 use gossip_sidecar::internals::node::Key;
 use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, Node, wait};
 use crate::options::Options;
 use crate::samples::{Samples, cpu_time, percent_of_a_core};
-use gossip_sidecar::client::map_target;
+use gossip_sidecar::internals::cli::map_target;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 

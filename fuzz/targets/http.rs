@@ -2,6 +2,8 @@
 //! back, and the node still serves the next client.
 #![no_main]
 
+use gossip_sidecar::internals::config::Config;
+use gossip_sidecar::internals::daemon::{Secrets, serve};
 use libfuzzer_sys::fuzz_target;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -42,7 +44,7 @@ fn node() -> SocketAddr {
         let http = free_port();
         let peer = free_port();
         std::thread::spawn(move || {
-            let served = gossip_sidecar::serve(|name| match name {
+            let config = Config::new(|name| match name {
                 "CLIENT_BIND" | "PEER_BIND" => Some("127.0.0.1".into()),
                 "CLIENT_PORT" => Some(http.port().to_string()),
                 "PEER_PORT" => Some(peer.port().to_string()),
@@ -51,6 +53,9 @@ fn node() -> SocketAddr {
                 "READY_TIMEOUT" => Some("0s".into()),
                 _ => None,
             });
+            let config = config.expect("the settings are valid");
+            let secrets = Secrets::load(&config).expect("there are no files to load");
+            let served = serve(config, secrets, &|_| {});
             panic!("the node has ended: {served:?}");
         });
 

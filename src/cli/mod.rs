@@ -12,7 +12,6 @@ mod error;
 mod output;
 
 // Talking to a sidecar.
-#[warn(missing_docs)]
 pub mod client;
 mod commands;
 

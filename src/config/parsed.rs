@@ -192,7 +192,8 @@ impl Config {
     pub fn check(&self) -> Result<(), ConfigError> {
         self.check_key_mode()?;
         self.check_ports()?;
-        self.check_exposure()
+        self.check_exposure()?;
+        self.check_token_files()
     }
 
     /// An address beyond loopback on which clients need no token, if there is one.
@@ -206,7 +207,7 @@ impl Config {
     }
 
     /// Rejects files of tokens that would leave the map open to all, or closed to every writer.
-    pub fn check_token_files(&self) -> Result<(), ConfigError> {
+    fn check_token_files(&self) -> Result<(), ConfigError> {
         let Some(read_token_file) = &self.read_token_file else { return Ok(()) };
 
         let mistake = match &self.token_file {

@@ -43,7 +43,7 @@ const MAX_QUOTED_CHARS: usize = 100;
 /// How long an exiting process waits for its last lines to be written.
 const MAX_WAIT_AT_EXIT: Duration = Duration::from_secs(1);
 
-/// False in a program that calls `serve`, or that has set a logger of its own.
+/// False before [`start`], and in a program that has set a logger of its own.
 static IS_OUR_LOGGER: AtomicBool = AtomicBool::new(false);
 
 static IS_JSON: AtomicBool = AtomicBool::new(false);
@@ -63,7 +63,7 @@ pub fn start(level: LevelFilter) -> io::Result<()> {
     // A node that ran earlier in this process may have called `silence_other_threads`.
     lock(&BACKLOG).only_thread = None;
 
-    // An earlier call, or a program that embeds the sidecar, may have set a logger already.
+    // An earlier call, or a program that calls `run`, may have set a logger already.
     if log::set_logger(&Logger).is_err() {
         return Ok(());
     }

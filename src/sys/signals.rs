@@ -4,13 +4,12 @@
 //! pipe, on which the main thread waits (the self-pipe trick). Other threads can also wake the main
 //! thread, with a [`Waker`].
 
-use crate::sys::sync::lock;
 use signal_hook::consts::{SIGINT, SIGPIPE, SIGTERM};
 use std::cell::Cell;
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, LazyLock, Mutex};
 use std::time::{Duration, Instant};
 
 /// A repeat of the same signal within this time is ignored, since one request to exit can arrive
@@ -79,7 +78,7 @@ impl Signals {
         let flags = [install(SIGTERM, "SIGTERM")?, install(SIGINT, "SIGINT")?];
 
         // Writing to a closed connection must fail, not kill the process. Rust's runtime ignores
-        // SIGPIPE, but a program that embeds the sidecar might not. Any handler will do, so this
+        // SIGPIPE, but a program that calls `run` might not. Any handler will do, so this
         // one sets a flag that nobody reads.
         signal_hook::flag::register(SIGPIPE, Arc::default())?;
 
@@ -129,59 +128,6 @@ pub fn exit_on_signal(exit_code: i32) -> io::Result<()> {
         signal_hook::flag::register_conditional_shutdown(signal, exit_code, always)?;
     }
     Ok(())
-}
-
-/// Held while a part of another program has [`Signals`]. A handler cannot be removed, so afterwards
-/// a further one does what the signal did at first: it ends the process.
-pub struct SignalLoan(());
-
-struct Loans {
-    running: usize,
-    /// The condition of the further handlers.
-    have_all_ended: Arc<AtomicBool>,
-    /// The signals that still need such a handler. The program may have its own for the others.
-    to_restore: Vec<i32>,
-}
-
-static LOANS: LazyLock<Mutex<Loans>> = LazyLock::new(|| {
-    let to_restore = [SIGTERM, SIGINT].into_iter().filter(|&signal| !is_caught(signal)).collect();
-    Mutex::new(Loans { running: 0, have_all_ended: Arc::default(), to_restore })
-});
-
-impl SignalLoan {
-    pub fn begin() -> Self {
-        let mut loans = lock(&LOANS);
-        loans.running += 1;
-        loans.have_all_ended.store(false, SeqCst);
-        Self(())
-    }
-}
-
-impl Drop for SignalLoan {
-    fn drop(&mut self) {
-        let mut loans = lock(&LOANS);
-        loans.running -= 1;
-        loans.have_all_ended.store(loans.running == 0, SeqCst);
-
-        for signal in std::mem::take(&mut loans.to_restore) {
-            let condition = loans.have_all_ended.clone();
-            // No signal can kill PID 1, so that exits with the code that a shell would report.
-            // Registering fails only for signals that cannot be caught.
-            let _ = if std::process::id() == 1 {
-                signal_hook::flag::register_conditional_shutdown(signal, 128 + signal, condition)
-            } else {
-                signal_hook::flag::register_conditional_default(signal, condition)
-            };
-        }
-    }
-}
-
-/// Whether the process has a handler for the signal.
-fn is_caught(signal: i32) -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
-    let mask = mask.and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok());
-    mask.is_some_and(|mask| mask & (1 << (signal - 1)) != 0)
 }
 
 /// Tells a second signal from the first, which it records in `first_signal`. Returns `None` for a

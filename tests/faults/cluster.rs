@@ -14,7 +14,7 @@ use crate::tally::Tally;
 use crate::target::Target;
 use crate::wire::{Faults, Link, Wire};
 use crate::{http, machine};
-use gossip_sidecar::client::map_target;
+use gossip_sidecar::internals::cli::map_target;
 use gossip_sidecar::internals::node::Key;
 use std::collections::BTreeMap;
 use std::fs;

@@ -2,10 +2,8 @@
 
 mod server_address;
 mod http;
-mod public;
 
 pub use self::http::ClientResponse;
-pub use self::public::{request, request_with};
 pub(super) use server_address::LOCALHOST;
 
 use self::http::{ClientRequest, Header, SHORT_TIMEOUT};
@@ -20,6 +18,7 @@ use crate::text::encoding::percent_encode;
 use socket2::Socket;
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 /// The timeout for all commands but the probes, `health` and `check`. A sidecar may wait 5 s for
@@ -166,6 +165,20 @@ impl<'a> ApiClient<'a> {
             _ => self.server.connect(),
         }
     }
+}
+
+/// Sends one request without a token over a new connection, as to another pod. Any status is `Ok`.
+pub fn request(
+    server: SocketAddr,
+    method: &str,
+    target: &str,
+    body: &[u8],
+) -> io::Result<ClientResponse> {
+    let socket = ServerAddress::Tcp(server).connect()?;
+
+    let host = server.to_string();
+    let headers = &[("Host", host.as_str()), ("Connection", "close")];
+    ClientRequest { method, target, headers, body }.send(&socket, SHORT_TIMEOUT)
 }
 
 /// Whether the command only asks how the sidecar is doing.

@@ -33,7 +33,6 @@ pub struct Secrets {
 impl Secrets {
     /// Reads the files that the settings name.
     pub fn load(config: &Config) -> Result<Self, ConfigError> {
-        config.check_token_files()?;
         let load_if_set =
             |kind, path: Option<&Path>| path.map(|path| SecretFile::load(kind, path)).transpose();
 

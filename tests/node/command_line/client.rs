@@ -2,6 +2,7 @@
 
 use super::{assert_fails, run_client, stderr, stdout};
 use crate::support::{Cluster, Node, binary, run, run_with_input};
+use gossip_sidecar::internals::cli::request;
 use std::fs::OpenOptions;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
@@ -184,4 +185,26 @@ fn a_server_that_does_not_speak_http_is_not_taken_for_a_sidecar() {
     // The peer port answers, but not in HTTP.
     let output = run(&["health", "--server", &node.peer.to_string()], &[]);
     assert_fails(&output, 1, &["no response from the sidecar"]);
+}
+
+#[test]
+fn a_request_outlasts_the_wait_that_it_asks_for() {
+    let node = Node::alone(&[]);
+    let status_of = |method, target| request(node.http, method, target, b"").unwrap().status;
+
+    // Each of these takes longer than the client waits for an ordinary response.
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(status_of("GET", "/map/absent?wait=3s"), 404));
+        scope.spawn(|| assert_eq!(status_of("PUT", "/map/a?wait=3s&replicas=1"), 504));
+        scope.spawn(|| assert_eq!(status_of("PUT", "/map/b?replicas=1"), 504));
+    });
+}
+
+#[test]
+fn no_option_can_add_a_header() {
+    let node = Node::alone(&[]);
+    for version in ["1\r\nAccept: */*", "1\nAccept: */*"] {
+        let output = run_client(&node, &["put", "a", "1", "--if-match", version], b"");
+        assert_fails(&output, 1, &["control character"]);
+    }
 }

@@ -2,8 +2,7 @@
 
 use super::running::Running;
 use super::{Scratch, assert_fails, run_after_pasting, stderr, stdout};
-use crate::support::{Client, HANG_LIMIT, binary, eventually, fresh_ips, run, same, wait_until};
-use gossip_sidecar::client::request_with;
+use crate::support::{Client, binary, eventually, fresh_ips, run, same, wait_until};
 use std::fs;
 use std::io::{BufRead, BufReader, ErrorKind};
 use std::net::{Ipv6Addr, SocketAddr, TcpListener};
@@ -143,21 +142,21 @@ fn the_line_of_another_sidecar_does_not_move_it() {
 
 #[test]
 fn only_a_named_host_opens_it_to_others() {
-    let status_for = |dev: &Dev, header| {
-        request_with(dev.address(), "GET", "/keys", &[header], b"", *HANG_LIMIT).unwrap().status
+    let status_for = |dev: &Dev, headers: &str| {
+        dev.client().send(format!("GET /keys HTTP/1.1\r\n{headers}\r\n\r\n")).response().status
     };
 
     let closed = Dev::start(&[FREE_PORT]);
-    assert_eq!(status_for(&closed, ("Host", "sidecar:4747")), 403);
+    assert_eq!(status_for(&closed, "Host: sidecar:4747"), 403);
     assert_fails(&run(&["dev"], &[FREE_PORT, ("CLIENT_BIND", "0.0.0.0")]), 2, &["CLIENT_INSECURE"]);
 
     // A container's variables, which its health check has too. This test stays on loopback.
     let ip = fresh_ips(1)[0].to_string();
     let variables = [("GOSSIP_SIDECAR_DEV_HOST", "sidecar"), ("CLIENT_BIND", &ip)];
     let open = Dev::start_with(&[], &variables);
-    assert_eq!(status_for(&open, ("Host", "sidecar:4747")), 200);
-    assert_eq!(status_for(&open, ("Host", "elsewhere.example:4747")), 403);
-    assert_eq!(status_for(&open, ("Origin", "http://elsewhere.example")), 403);
+    assert_eq!(status_for(&open, "Host: sidecar:4747"), 200);
+    assert_eq!(status_for(&open, "Host: elsewhere.example:4747"), 403);
+    assert_eq!(status_for(&open, "Host: localhost\r\nOrigin: http://elsewhere.example"), 403);
     assert_eq!(stdout(&run(&["health"], &variables)), "ok\n");
 
     let with_port = run(&[], &[("GOSSIP_SIDECAR_DEV_HOST", "sidecar:4747")]);

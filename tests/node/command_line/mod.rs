@@ -27,7 +27,6 @@ mod json_log;
 mod addresses;
 mod demo;
 mod dev;
-mod library;
 
 use crate::support::{Node, Scratch, binary, run_with_input};
 use std::process::{Child, Command, Output, Stdio};

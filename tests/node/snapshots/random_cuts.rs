@@ -4,7 +4,7 @@
 use super::Volume;
 use super::power_cuts::{cut_power, restore_power, start};
 use crate::support::{Cluster, seed};
-use gossip_sidecar::client::request;
+use gossip_sidecar::internals::cli::request;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
