@@ -11,7 +11,7 @@ _gossip_sidecar() {
         # shellcheck disable=SC2207
         COMPREPLY=($(compgen -W '--server --keys --prefix --separator --all --dry-run --encoded --null --json --values --changed --until
             --output --no-defaults --expect-keys --salvage --from --ttl --replicas --wait --if-match --if-absent --empty
-            --exec --retry --check --reload-url --reload-process --reload-signal --time-limit --plain-files --file-mode
+            --exec --check --reload-url --reload-process --reload-signal --time-limit --plain-files --file-mode
             --once --settle --service --ready' -- "$word"))
     elif [ "$command" = import ] || [ "${COMP_WORDS[COMP_CWORD - 1]}" = --output ]; then
         while read -r file; do COMPREPLY+=("$file"); done < <(compgen -f -- "$word")

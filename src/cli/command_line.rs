@@ -177,7 +177,6 @@ impl CommandLine {
             "get" | "watch" if has("prefix") && (has("wait") || has("until")) => {
                 "--wait and --until need a key, not --prefix"
             }
-            "mirror" if has("retry") && !has("exec") => "--retry needs --exec",
             "mirror" if has("reload-signal") && !has("reload-process") => {
                 "--reload-signal needs --reload-process"
             }
@@ -355,6 +354,10 @@ fn describe(error: lexopt::Error) -> String {
 }
 
 fn advice_for(unknown_option: &str) -> String {
+    if unknown_option == "--retry" {
+        return "leave it out: mirror retries a failed --exec by itself".into();
+    }
+
     let meant = options_meant_by(unknown_option.trim_start_matches('-'));
     if meant.is_empty() {
         return "see `gossip-sidecar --help`".into();

@@ -83,10 +83,8 @@ pub const OPTIONS: &[CommandOption] = &[
         "exec",
         "COMMAND",
         &["mirror"],
-        "run COMMAND in sh at the start and after each batch of changes",
+        "run COMMAND in sh at the start and after each batch, until it succeeds",
     ),
-    #[cfg(feature = "processes")]
-    switch("retry", &["mirror"], "retry a failed --exec, with exponential back-off"),
     #[cfg(feature = "processes")]
     with_value(
         "check",
@@ -111,7 +109,7 @@ pub const OPTIONS: &[CommandOption] = &[
         "time-limit",
         DURATION,
         &["mirror"],
-        "abort a command or a reload request that takes longer than this",
+        "abort a command or a reload request that takes longer than this [60s]",
     ),
     switch(
         "plain-files",

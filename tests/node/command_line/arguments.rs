@@ -68,7 +68,7 @@ fn the_whole_help_leaves_the_options_of_the_mirror_to_its_own_help() {
     let mirror_help = stdout(&run(&["help", "mirror"], &[]));
     assert!(whole_help.contains("`gossip-sidecar help mirror`"), "{whole_help}");
 
-    for option in ["--retry", "--reload-url", "--plain-files", "--once", "--settle"] {
+    for option in ["--check", "--reload-url", "--plain-files", "--once", "--settle"] {
         assert!(!whole_help.contains(option), "{option} is in {whole_help}");
         assert!(mirror_help.contains(option), "{option} is not in {mirror_help}");
     }

@@ -1,8 +1,8 @@
 //! The mirror's hooks: a check before a batch of changes is published, and reloads afterwards.
 //!
-//! The mirror logs a failed hook and retries it with exponential backoff (`--exec` only with
-//! `--retry`). With `--once`, a failed hook ends the mirror instead. One hook runs at a time, and
-//! the files do not change while a hook runs.
+//! The mirror logs a failed hook and retries it with exponential backoff. With `--once`, a failed
+//! hook ends the mirror instead. One hook runs at a time, and the files do not change while a hook
+//! runs.
 
 use super::signal::ProcessSignal;
 use super::url::ReloadUrl;
@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// For a request without `--time-limit`. A command then has no limit, as in version 0.4.0.
-const URL_TIME_LIMIT: Duration = Duration::from_secs(60);
+/// Without a limit, a hook that hangs would keep the files from ever changing again.
+const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(60);
 
 pub struct Hooks<'a> {
     check: Option<Hook<'a>>,
@@ -27,7 +27,7 @@ pub struct Hooks<'a> {
 struct Hook<'a> {
     action: HookAction<'a>,
     on_failure: OnFailure,
-    time_limit: Option<Duration>,
+    time_limit: Duration,
     due_at: Option<Instant>,
     /// The pause after the latest failure, if the hook has not succeeded since.
     pause: Option<Duration>,
@@ -43,42 +43,34 @@ enum HookAction<'a> {
 enum OnFailure {
     Exit,
     Retry,
-    /// Commands that were written for version 0.4.0 may fail as a matter of course.
-    GoOn,
 }
 
 impl<'a> Hooks<'a> {
     pub fn of(line: &'a CommandLine) -> CommandResult<Self> {
-        let time_limit = line.duration("time-limit")?;
-        if time_limit == Some(Duration::ZERO) {
+        let time_limit = line.duration("time-limit")?.unwrap_or(DEFAULT_TIME_LIMIT);
+        if time_limit.is_zero() {
             return Err(usage("--time-limit is invalid: it must be longer than 0s"));
         }
 
-        let hook = |action, is_retried| {
-            let on_failure = match (line.has("once"), is_retried) {
-                (true, _) => OnFailure::Exit,
-                (false, true) => OnFailure::Retry,
-                (false, false) => OnFailure::GoOn,
-            };
-            Hook { action, on_failure, time_limit, due_at: None, pause: None }
-        };
+        let on_failure = if line.has("once") { OnFailure::Exit } else { OnFailure::Retry };
+        let hook = |action| Hook { action, on_failure, time_limit, due_at: None, pause: None };
 
         let mut reloads = Vec::new();
         if let Some(command) = line.option("exec") {
-            reloads.push(hook(HookAction::Command(command), line.has("retry")));
+            reloads.push(hook(HookAction::Command(command)));
         }
         if let Some(url) = line.option("reload-url") {
             let mistake = "--reload-url is invalid: expected plain HTTP on loopback, such as \
                            http://localhost:9090/-/reload";
             let url = ReloadUrl::parse_if_loopback(url).ok_or_else(|| usage(mistake))?;
-            reloads.push(hook(HookAction::Request(url), true));
+            reloads.push(hook(HookAction::Request(url)));
         }
         if let Some(process) = line.option("reload-process") {
             let signal = ProcessSignal::new(process, line.option("reload-signal"))?;
-            reloads.push(hook(HookAction::Signal(signal), true));
+            reloads.push(hook(HookAction::Signal(signal)));
         }
 
-        let check = line.option("check").map(|command| hook(HookAction::Command(command), true));
+        let check = line.option("check").map(|command| hook(HookAction::Command(command)));
         Ok(Self { check, reloads })
     }
 
@@ -143,12 +135,10 @@ impl Hook<'_> {
     /// Returns whether the hook has succeeded. If not, the log also names the `consequence`.
     fn run(&mut self, staged: Option<&Path>, consequence: &str) -> CommandResult<bool> {
         let name = self.action.name();
+        let watchdog = Watchdog { name: &name, limit: self.time_limit };
         let outcome = match &mut self.action {
-            HookAction::Command(command) => {
-                run_command(command, staged, Watchdog { name: &name, limit: self.time_limit })?
-            }
-            HookAction::Request(url) => url
-                .request(Watchdog { name: &name, limit: self.time_limit.or(Some(URL_TIME_LIMIT)) }),
+            HookAction::Command(command) => run_command(command, staged, watchdog)?,
+            HookAction::Request(url) => url.request(watchdog),
             HookAction::Signal(signal) => signal.send(),
         };
 
@@ -163,7 +153,6 @@ impl Hook<'_> {
         let message = format!("{name}: {why}{consequence}");
         match self.on_failure {
             OnFailure::Exit => return Err(failed(message)),
-            OnFailure::GoOn => note(&message),
             OnFailure::Retry => {
                 let pause = (2 * self.pause.unwrap_or_default()).clamp(FIRST_PAUSE, MAX_PAUSE);
                 self.pause = Some(pause);
@@ -198,10 +187,8 @@ fn run_command(
 
     let mut shell = shell(command);
     shell.envs(staged.map(|path| ("STAGED", path))).stdin(std::process::Stdio::null());
-    if watchdog.limit.is_some() {
-        // The limit must also end what the shell has started.
-        shell.process_group(0);
-    }
+    // The time limit must also end what the shell has started.
+    shell.process_group(0);
 
     let _own_child = crate::sys::children::keep_from_reaper();
     let mut child = shell.spawn().map_err(|error| cannot_run(command, &error))?;

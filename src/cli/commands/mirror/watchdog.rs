@@ -15,7 +15,7 @@ pub type HookResult = Result<(), String>;
 pub struct Watchdog<'a> {
     /// What the log calls the hook.
     pub name: &'a str,
-    pub limit: Option<Duration>,
+    pub limit: Duration,
 }
 
 impl Watchdog<'_> {
@@ -39,16 +39,14 @@ impl Watchdog<'_> {
             result
         });
 
-        result.map_err(|why| match self.limit {
-            Some(limit) if began_at.elapsed() >= limit => {
-                format!("given up after {} ms", limit.as_millis())
-            }
-            _ => why,
-        })
+        if result.is_err() && began_at.elapsed() >= self.limit {
+            return Err(format!("given up after {} ms", self.limit.as_millis()));
+        }
+        result
     }
 
     fn wait(self, began_at: Instant, is_done: &AtomicBool, abort: &dyn Fn()) {
-        let limit = self.limit.unwrap_or(Duration::MAX);
+        let Self { name, limit } = self;
         let mut warn_after = WARN_AFTER;
 
         while !is_done.load(SeqCst) {
@@ -57,7 +55,6 @@ impl Watchdog<'_> {
                 return abort();
             }
             if elapsed >= warn_after {
-                let name = self.name;
                 let seconds = elapsed.as_secs();
                 note(&format!(
                     "{name} has run for {seconds} s, and further changes wait for it; see \

@@ -20,22 +20,43 @@ pub(super) fn spawn(command: &mut Command) -> Process {
 }
 
 #[test]
-fn a_failed_command_is_repeated_only_on_request_and_also_while_the_sidecar_is_away() {
+fn a_failed_command_is_repeated_also_while_the_sidecar_is_away() {
     let mut node = Node::alone(&[]);
-    let [scratch, first, second] = [Scratch::new(), Scratch::new(), Scratch::new()];
+    let [scratch, folder] = [Scratch::new(), Scratch::new()];
     let command = format!("test -e '{}/well' && echo reloaded", scratch.path);
 
-    let plain = start_mirror(&node, &first, &["--exec", &command]);
-    let mut retrying = start_mirror(&node, &second, &["--exec", &command, "--retry"]);
-    plain.wait_until_it_says("exit status: 1");
-    retrying.wait_until_it_says("trying again in 500 ms");
+    let mut mirror = start_mirror(&node, &folder, &["--exec", &command]);
+    mirror.wait_until_it_says("exit status: 1; trying again in 500 ms");
 
     node.kill();
-    retrying.wait_until_it_says("trying again in 2000 ms");
+    mirror.wait_until_it_says("trying again in 2000 ms");
     scratch.file("well", "");
-    retrying.assert_prints("reloaded\n");
-    retrying.wait_until_it_says("has succeeded");
-    assert_eq!(plain.said().matches("exit status").count(), 1);
+    mirror.assert_prints("reloaded\n");
+    mirror.wait_until_it_says("has succeeded");
+}
+
+#[test]
+fn whoever_asks_for_retries_is_told_that_they_need_no_option() {
+    let folder = Scratch::new();
+    let arguments = ["mirror", PREFIX, &folder.path, "--exec", "true", "--retry"];
+    let output = run_client(&Node::alone(&[]), &arguments, b"");
+    assert_fails(&output, 2, &["--retry", "leave it out", "retries a failed --exec"]);
+}
+
+#[test]
+#[ignore = "waits for the default time limit of a minute"]
+fn a_command_that_hangs_is_ended_and_repeated_without_any_option() {
+    let node = Node::alone(&[]);
+    let [scratch, folder] = [Scratch::new(), Scratch::new()];
+    let hangs_once = format!("mkdir '{}/began' && sleep 1000; echo again", scratch.path);
+
+    let mut mirror = start_mirror(&node, &folder, &["--exec", &hangs_once]);
+    // Each warning comes within the time for which a test waits.
+    for warnings in 1..=3 {
+        wait_until("it warns again", || mirror.said().matches("has run for").count() >= warnings);
+    }
+    mirror.wait_until_it_says("given up after 60000 ms; trying again");
+    mirror.assert_prints("again\n");
 }
 
 #[test]
@@ -43,17 +64,18 @@ fn a_command_that_hangs_is_logged_and_ended_with_its_children_at_the_limit() {
     let node = Node::alone(&[]);
     let [scratch, folder, frozen] = [Scratch::new(), Scratch::new(), Scratch::new()];
     let wait_for_mirror = "while kill -0 $PPID; do sleep 1; done";
-    let unlimited = start_mirror(&node, &frozen, &["--exec", wait_for_mirror]);
+    let patient = start_mirror(&node, &frozen, &["--exec", wait_for_mirror]);
 
-    let command = format!("sleep 1000 & echo $! >>'{}/pids'; wait", scratch.path);
+    let command = format!("({wait_for_mirror}) & echo $! >>'{}/pids'; wait", scratch.path);
     let limited = start_mirror(&node, &folder, &["--exec", &command, "--time-limit", "1s"]);
-    limited.wait_until_it_says("given up after 1000 ms");
-    let pid = fs::read_to_string(format!("{}/pids", scratch.path)).unwrap();
+    limited.wait_until_it_says("given up after 1000 ms; trying again");
+    let pids = fs::read_to_string(format!("{}/pids", scratch.path)).unwrap();
+    let pid = pids.lines().next().unwrap();
     eventually("the shell's child has ended", || {
-        same(fs::read_link(format!("/proc/{}/exe", pid.trim())).is_ok(), false)
+        same(fs::read_link(format!("/proc/{pid}/exe")).is_ok(), false)
     });
 
-    unlimited.wait_until_it_says("and further changes wait for it; see --time-limit");
+    patient.wait_until_it_says("and further changes wait for it; see --time-limit");
 }
 
 #[test]
@@ -277,7 +299,6 @@ fn mistaken_options_are_named_before_the_folder_is_made() {
         &["--reload-url", "http://localhost/a b"],
         &["--reload-signal", "KILL", "--reload-process", "nginx"],
         &["--reload-signal", "HUP"],
-        &["--retry"],
         &["--time-limit", "0s"],
         &["--file-mode", "rw"],
         &["--file-mode", "4755"],
