@@ -101,7 +101,7 @@ impl Generations {
             mode.apply(&tree.root)?;
         }
         for name in &names {
-            // Version 0.4.0 has left all of its files in the published tree.
+            // A mirror that was killed between `turn` and `restage` has left files in the tree.
             this.move_home(name)?;
             for path in parents(name).chain([name.as_str()]) {
                 mode.apply(&this.home.path(path))?;

@@ -21,7 +21,7 @@ fn start_pair_with_default(defaults: &Scratch, name: &str) -> [Node; 2] {
 }
 
 /// Restarts the node while its peer is frozen. It gives up waiting at once.
-fn restart_cut_off(node: &mut Node, peer: &Node) {
+pub(super) fn restart_cut_off(node: &mut Node, peer: &Node) {
     peer.signal("STOP");
     node.kill();
     node.start_again(&[("READY_TIMEOUT", "0s")]);
