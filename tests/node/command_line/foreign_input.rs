@@ -158,18 +158,18 @@ fn every_ignored_member_is_named() {
 
 #[test]
 fn warnings_are_few_short_and_printable_and_other_notes_do_not_crowd_them_out() {
-    let bad_ttls = (0..30).map(|_| json!({"key": "a", "value": "1", "ttl": -1}));
+    let long_ttls = (0..30).map(|_| json!({"key": "a", "value": "1", "ttl": "99999999999ms"}));
     let odd_members = (0..30).map(|number| {
         let name = format!("{number}\n\u{1b}[2J\u{9b}\u{202e}{}", "é".repeat(10_000));
         json!({"key": "a", "value": "1", name: 0})
     });
-    let input: String = bad_ttls.chain(odd_members).map(|record| format!("{record}\n")).collect();
+    let input: String = long_ttls.chain(odd_members).map(|record| format!("{record}\n")).collect();
 
     let Import { output, stored } = import(&Node::alone(&[]), "", input.as_bytes());
     let error = stderr(&output);
     assert_eq!((output.status.code(), stored.as_str()), (Some(0), "a=1\n"), "{error}");
 
-    let phrases = ["ignoring its ttl", "ignoring the member", "further warnings are left out"];
+    let phrases = ["shortening its ttl", "ignoring the member", "further warnings are left out"];
     assert_eq!(phrases.map(|phrase| error.matches(phrase).count()), [20, 20, 1], "{error}");
     assert_eq!(error.lines().count(), 42, "those lines and the summary: {error}");
     assert!(error.lines().all(|line| line.len() < 250), "{error}");

@@ -59,10 +59,64 @@ fn ttls_and_defaults_survive() {
     // `--ttl` is an upper limit: the shorter TTL stays.
     assert!(run_client(&to, &["import", "--ttl", "2h"], exported.as_bytes()).status.success());
     assert_eq!(["hour", "day", "other"].map(hours), [Some(1), Some(2), Some(2)]);
+}
 
-    let output = run_client(&to, &["import"], line_with("day", "v", ",\"ttl\":0").as_bytes());
-    assert!(stderr(&output).contains("line 1: ignoring its ttl"));
-    assert_eq!(hours("day"), None);
+#[test]
+fn an_invalid_ttl_ends_the_import_before_its_key_is_written() {
+    let node = Node::alone(&[]);
+    let invalid = [
+        r#""400d""#,
+        r#""366d 1ms""#,
+        r#""0s""#,
+        r#""1us""#,
+        r#""soon""#,
+        r#""""#,
+        "0",
+        "-1",
+        "true",
+    ];
+    let members = invalid.map(|ttl| format!(r#","ttl":{ttl}"#));
+
+    for member in members.iter().map(String::as_str).chain([r#","ttlMs":0"#, r#","ttlMs":"5s""#]) {
+        let input = line("before", "1") + &line_with("bad", "2", member) + &line("after", "3");
+        for command in [&["import"][..], &["import", "--dry-run"]] {
+            let output = run_client(&node, command, input.as_bytes());
+            assert_fails(&output, 2, &["line 2", "invalid ttl", "366d", "1 key"]);
+        }
+    }
+    assert_eq!(stdout_of(&node, &["export"]), line("before", "1"));
+}
+
+#[test]
+fn every_ttl_that_an_export_can_have_is_imported() {
+    const LONGEST_SECS: u64 = 366 * 24 * 3600;
+    let [from, to] = [Node::alone(&[]), Node::alone(&[])];
+
+    stdout_of(&from, &["put", "longest", "v", "--ttl", "366d"]);
+    let about_to_expire = line_with("brief", "v", r#","ttl":"1ms""#);
+    import(&to, &(stdout_of(&from, &["export"]) + &about_to_expire), "imported 2 keys");
+
+    // The exporting sidecar's clock was behind the writer's: by a millisecond, and by decades.
+    for (key, ttl_ms) in [("close", LONGEST_SECS * 1000 + 1), ("far", 1_800_000_000_000)] {
+        let input = line_with(key, "v", &format!(r#","ttl":"{ttl_ms}ms""#));
+        let output = run_client(&to, &["import"], input.as_bytes());
+        assert!(output.status.success(), "{output:?}");
+        assert!(stderr(&output).contains("line 1: shortening its ttl to 366 days"), "{output:?}");
+    }
+
+    for key in ["longest", "close", "far"] {
+        assert_eq!(ttl_secs(&to, key).map(|secs| secs.div_ceil(24 * 3600)), Some(366), "{key}");
+    }
+}
+
+#[test]
+fn a_default_that_is_no_boolean_gets_a_warning() {
+    let node = Node::alone(&[]);
+    import(&node, &line_with("a", "1", r#","default":false"#), "imported 1 key");
+
+    let output = run_client(&node, &["import"], line_with("b", "2", r#","default":1"#).as_bytes());
+    assert!(stderr(&output).contains(r#"line 1: ignoring the member "default""#), "{output:?}");
+    assert_eq!(node.read("b"), "2");
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn import_piece(
             let line_number = line_counter.line_of(part);
             match extracted {
                 Extracted::Record(Record { key, value, ttl, is_default }) => {
-                    let ttl = ttl.and_then(|text| parse_ttl(&text, line_number, writer));
+                    let ttl = ttl.map(|text| parse_ttl(&text, line_number, writer)).transpose()?;
                     let item = BatchItem { line_number, key: writer.with_prefix(&key), value, ttl };
                     if is_default { writer.add_default(item) } else { writer.add(item) }
                 }
@@ -79,17 +79,28 @@ fn import_piece(
     Ok(())
 }
 
-/// An invalid `ttl` only gets a note, because version 0.1 accepted a `ttl` of any content.
-fn parse_ttl(text: &str, line_number: usize, writer: &mut BatchWriter<'_>) -> Option<Duration> {
+fn parse_ttl(
+    text: &str,
+    line_number: usize,
+    writer: &mut BatchWriter<'_>,
+) -> CommandResult<Duration> {
+    // `export` writes the milliseconds that are left by its sidecar's clock. Those can exceed the
+    // limit if the key was written by a clock that is ahead, and the export still has to open.
+    let exported_ms = text.strip_suffix("ms").and_then(|digits| digits.parse::<u64>().ok());
+    if exported_ms.is_some_and(|ms| ms > MAX_TTL_MS) {
+        writer.note(line_number, "shortening its ttl to 366 days, which is the limit");
+        return Ok(Duration::from_millis(MAX_TTL_MS));
+    }
+
     let allowed_ms = 1..=u128::from(MAX_TTL_MS);
     let Some(ttl) = parse_duration(text).filter(|ttl| allowed_ms.contains(&ttl.as_millis())) else {
-        let expected = "a duration of 366 days at most, such as \"30s\"";
-        writer.note(line_number, &format!("ignoring its ttl: expected {expected}"));
-        return None;
+        let mistake = "has an invalid ttl: expected a duration from 1ms to 366d, such as \"30s\"; \
+                       leave it out for a key that never expires";
+        return Err(invalid_line(line_number, mistake));
     };
 
     if let Some(warning) = months_warning("ttl", text) {
         writer.note(line_number, &warning);
     }
-    Some(ttl)
+    Ok(ttl)
 }

@@ -303,7 +303,14 @@ fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
     };
     let warning = other_name.and_then(|_| warning_for_base64(json));
     let warning = warning.or_else(|| has_wrapper(value).then_some(WRAPPER_WARNING));
+    let warning = warning.or_else(|| warning_for_default(default));
     Ok((record, warning.map(Warning::from)))
+}
+
+/// The records of other stores may use the name for something else, and their values still count.
+fn warning_for_default(default: Option<Json<'_>>) -> Option<&'static str> {
+    let is_boolean = matches!(unquoted(non_null(default)?).as_str(), "true" | "false");
+    (!is_boolean).then_some(r#"ignoring the member "default": expected true or false"#)
 }
 
 /// The member `ttl` or else `ttlMs`, as a duration with its unit. A `null` counts as absent.

@@ -3,6 +3,7 @@
 //! The file is a sequence of records. If a key has several records, the last one wins.
 
 use super::writer::{BatchItem, BatchWriter};
+use crate::api::MAX_TTL_MS;
 use crate::cli::commands::input::MAX_HELD_BYTES;
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::cli::output::note;
@@ -84,8 +85,10 @@ fn visit_records(
     Ok(())
 }
 
+/// If this clock is behind the one that has set the expiry, more may be left than a sidecar accepts.
 fn time_until(expiry: Timestamp) -> Duration {
-    Duration::from_millis(expiry.unix_ms()).saturating_sub(clock::since_1970())
+    let left = Duration::from_millis(expiry.unix_ms()).saturating_sub(clock::since_1970());
+    left.min(Duration::from_millis(MAX_TTL_MS))
 }
 
 fn unusable(why: Rejection) -> CommandError {
