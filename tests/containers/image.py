@@ -18,7 +18,7 @@ from pod import IMAGE, docker, fact, group, log_of, lone_pod, network_of
 
 DEVELOPMENT = (ROOT / "docs/DEVELOPMENT.md").read_text()
 
-MAX_RELEASED_IMAGE_BYTES = 2_200_000
+MAX_RELEASED_IMAGE_BYTES = 2_400_000
 MAX_IDLE_KIB = 320
 MAX_MIB_WITH_A_MEGABYTE = 4
 

@@ -4,7 +4,8 @@
 //! typo.
 
 use super::key::Key;
-use crate::sys::text::TextLines;
+use crate::api::decoding::without_byte_order_mark;
+use crate::sys::text::as_utf8;
 use crate::text::encoding::base64;
 use std::fs::File;
 use std::io::{self, Read};
@@ -114,19 +115,15 @@ fn read_lines(kind: SecretKind, path: &Path) -> Result<Vec<String>, String> {
 }
 
 /// Splits text in UTF-8 or UTF-16 into trimmed lines.
-fn decode_lines(mut bytes: &[u8]) -> io::Result<Vec<String>> {
-    let file_bytes = bytes.len();
-    // A line in UTF-16 may grow when it is converted to UTF-8.
-    let max_line_bytes = 2 * file_bytes;
+fn decode_lines(bytes: &[u8]) -> io::Result<Vec<String>> {
+    let mut text = Vec::new();
+    as_utf8(bytes, MAX_FILE_BYTES)?.read_to_end(&mut text)?;
 
-    let mut input = TextLines::new(&mut bytes, file_bytes)?;
-    let mut lines = Vec::new();
-    while let Some(line) = input.next_line(max_line_bytes)? {
-        // A lone carriage return also ends a line.
-        let line = String::from_utf8_lossy(&line);
-        lines.extend(line.trim().split('\r').map(|part| part.trim().to_owned()));
-    }
-    Ok(lines)
+    // A comment may be in any encoding. A secret is ASCII, so one with U+FFFD is refused.
+    let text = String::from_utf8_lossy(&text);
+    // A lone carriage return also ends a line. Files joined by `cat` each keep their mark.
+    let lines = text.lines().flat_map(|line| line.trim().split('\r'));
+    Ok(lines.map(|line| without_byte_order_mark(line).trim().to_owned()).collect())
 }
 
 /// Whether the bytes look random rather than like text.
@@ -158,7 +155,7 @@ fn likely_mistake(kind: SecretKind, line: &str) -> Option<&'static str> {
     let is_key = kind == SecretKind::Key;
 
     if line.contains('\0') {
-        Some("mixes UTF-8 and UTF-16")
+        Some("mixes UTF-8 and UTF-16, or is UTF-16 without a byte order mark (save it as UTF-8)")
     } else if !line.is_ascii() {
         Some("contains non-ASCII characters")
     } else if line.contains([',', ';']) {

@@ -1,7 +1,8 @@
 //! Variables and mounted files, as clusters, editors and shells provide them.
 
-use super::{Scratch, assert_fails, saved_forms, stderr};
+use super::{Scratch, assert_fails, saved_forms, stderr, utf16};
 use crate::support::{Node, eventually, run, same, wait_until};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use gossip_sidecar::internals::node::Key;
 
 /// A gossip key in base64, with the characters that the URL-safe alphabet replaces.
@@ -141,6 +142,19 @@ fn secrets_are_read_however_they_were_saved() {
 }
 
 #[test]
+fn a_raw_key_may_begin_like_a_byte_order_mark() {
+    let dir = Scratch::new();
+    for mark in [&b"\xff\xfe"[..], b"\xfe\xff", b"\xef\xbb\xbf"] {
+        let mut bytes = *Key::from_base64(KEY).unwrap().bytes();
+        bytes[..mark.len()].copy_from_slice(mark);
+
+        let node = Node::alone(&[("GOSSIP_KEY_FILE", &dir.file("keys", bytes))]);
+        let key = Key::from_base64(&BASE64_STANDARD.encode(bytes)).unwrap();
+        assert_eq!(node.stats()["gossipKeys"], key.fingerprint(), "{mark:?}");
+    }
+}
+
+#[test]
 fn an_unusable_secret_is_refused_with_its_cause() {
     let dir = Scratch::new();
     let assert_refused = |setting, content: &[u8], cause| {
@@ -169,6 +183,8 @@ fn an_unusable_secret_is_refused_with_its_cause() {
     let decoded_token = b"\xd3]\xb7\xe3\x9e\xbb\xf3\xd6\x9bq\xd7\x9f".repeat(2);
     for (content, cause) in [
         (&decoded_token[..], "stringData"),
+        (&utf16(TOKEN), "UTF-16 without a byte order mark"),
+        (&utf16(&format!("\u{feff}{TOKEN}"))[..2 * TOKEN.len() + 1], "non-ASCII"),
         (&TOKEN.as_bytes()[..15], "has 15 characters"),
         (format!("Bearer {TOKEN}").as_bytes(), "contains whitespace"),
         (format!("{TOKEN}é").as_bytes(), "non-ASCII"),

@@ -251,15 +251,15 @@ const DOTENV_LINES: &[(&str, &str)] = &[
     ("new-shop=#fff", "#fff"),
 ];
 
-/// The command that `import` advises for converting this input, if it advises one.
-fn advised_conversion(node: &Node, input: &str) -> Option<String> {
+/// The command that `import` advises for converting this input.
+fn advised_conversion(node: &Node, input: &str) -> String {
     let Import { output, .. } = import(node, "", input.as_bytes());
     assert_fails(&output, 2, &["of the input"]);
 
     let refusal = stderr(&output);
-    let (_, advice) = refusal.split_once("convert it with ")?;
+    let (_, advice) = refusal.split_once("convert it with ").expect("there is advice");
     let (command, _) = advice.split_once(", which").expect("the command ends");
-    Some(command.to_owned())
+    command.to_owned()
 }
 
 #[test]
@@ -283,7 +283,7 @@ fn host_the_advised_conversion_of_a_dotenv_file_keeps_its_values() {
 
     for beginning in ["", "# flags\n\n", "\u{feff}"] {
         let file = beginning.to_owned() + &lines.join("\n");
-        let command = advised_conversion(&node, &file).expect("there is advice");
+        let command = advised_conversion(&node, &file);
 
         let quoted_path = format!("'{}'", folder.file("flags.env", &file));
         let converted = shell(&command.replace("FILE", &quoted_path));
@@ -292,37 +292,6 @@ fn host_the_advised_conversion_of_a_dotenv_file_keeps_its_values() {
         assert_notes(&output, &[&format!("imported {} keys", lines.len())]);
         assert_eq!(stored, expected, "{beginning:?}");
         assert!(!shell(&command.replace("FILE", "/no/such/file")).status.success());
-    }
-}
-
-#[test]
-fn the_dotenv_converter_is_advised_only_for_input_that_it_reads_correctly() {
-    let node = Node::alone(&[]);
-    for (line, _) in DOTENV_LINES {
-        assert!(advised_conversion(&node, &format!("# flags\n{line}")).is_some(), "{line}");
-    }
-
-    for input in [
-        // Other formats.
-        "# YAML\nshop: on\n",
-        "# JSON\n{\"shop\": \"a=b\"}\n",
-        "# INI\n[shop]\nsale=on\n",
-        "sale=on\n[shop]\nsale=off\n",
-        "title = \"TOML\"\n",
-        "# properties\nshop.name=Zo\\u00eb\n",
-        "list=a,\\\n  b=c\n",
-        "<?xml version=\"1.0\"?>\n",
-        "key,value\nlink,/?a=b\n",
-        "# only a comment\n",
-        "{\"key\":\"a\",\"value\":\"1\"}\nb=2\n",
-        // Values that the converter would change or drop.
-        "A=1\nB='\\\\server'\n",
-        "A=1\nB='C:\\'\n",
-        "A=1\nB= # none\n",
-        "A=1\nB='it'\\''s'\n",
-        "A=1\nB=\"open\n",
-    ] {
-        assert_eq!(advised_conversion(&node, input), None, "{input}");
     }
 }
 
@@ -358,7 +327,7 @@ fn other_input_is_refused_with_its_line_its_cause_and_the_way_out() {
     for (from, input, words) in [
         ("", "# flags\nSHOP=on\n", ["line 1", ".env", "python-dotenv"]),
         ("", "# flags\nshop: on\n", ["line 1", "YAML", "-o json"]),
-        ("", "# flags\n{\"shop\": 1}\n", ["line 1", "comment", "remove it"]),
+        ("", "# flags\n{\"shop\": 1}\n", ["line 1", "not JSON", "no comment"]),
         ("", "\nexport SHOP=\"on\"\n", ["line 2", ".env", "quotes, comments"]),
         ("", "apiVersion: v1\nkind: ConfigMap\n", ["line 1", "YAML", "-o json"]),
         ("", r#"{"key":"a","value":"o"#, ["line 1", "cut off", "Export it again"]),

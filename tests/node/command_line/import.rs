@@ -3,7 +3,7 @@
 use super::terminal::on_terminal;
 use super::{
     Scratch, assert_fails, assert_notes, run_client, saved_forms, spawn, stderr, stdout_of,
-    ttl_secs,
+    ttl_secs, utf16,
 };
 use crate::support::{KIB, MIB, Node};
 use std::io::Write;
@@ -230,4 +230,47 @@ fn an_export_is_read_however_it_was_saved() {
         assert_notes(&run_client(&node, &["import"], &form), &["imported 2 keys"]);
         assert_eq!(stdout_of(&node, &["export"]), export);
     }
+}
+
+#[test]
+fn text_that_cannot_be_decoded_is_refused_and_not_stored() {
+    let node = Node::alone(&[]);
+    let export = line("a", "é");
+    let latin1 = b"{\"key\":\"a\",\"value\":\"\xe9\"}\n";
+    let cut_within_a_character = utf16("\u{feff}{\"key\":\"a\",\"value\":\"🦀");
+
+    for (input, cause) in [
+        (&latin1[..], "is not UTF-8"),
+        (&["\u{feff}".as_bytes(), latin1].concat(), "is not UTF-8"),
+        (&utf16(&export), "byte order mark"),
+        (&utf16(&line("a", "ASCII")), "byte order mark"),
+        (&cut_within_a_character[..cut_within_a_character.len() - 1], "cut off"),
+        (&cut_within_a_character[..cut_within_a_character.len() - 2], "cut off"),
+    ] {
+        assert_fails(&run_client(&node, &["import"], input), 2, &["line 1", cause]);
+    }
+    assert_eq!(node.count("keys"), 0);
+}
+
+#[test]
+fn half_of_a_surrogate_pair_in_utf16_gets_a_warning_with_its_line() {
+    let mut input = utf16(&format!("\u{feff}{}{}", line("a", "1"), line("b", "🦀")));
+    let second_half = input.len() - utf16("\"}\n").len() - 2;
+    input.drain(second_half..second_half + 2);
+
+    let output = run_client(&Node::alone(&[]), &["import"], &input);
+    assert!(stderr(&output).contains("line 2: the input has the character U+FFFD"), "{output:?}");
+}
+
+#[test]
+fn lines_in_utf16_are_written_as_they_arrive() {
+    let node = Node::alone(&[]);
+    let mut import = spawn(&node, &["import"]);
+    let input = import.stdin.as_mut().unwrap();
+
+    for (mark, value) in [("\u{feff}", "1"), ("", "2")] {
+        input.write_all(&utf16(&format!("{mark}{}", line("k", value)))).unwrap();
+        node.wait_for("k", value);
+    }
+    assert_notes(&import.wait_with_output().unwrap(), &["imported 2 keys"]);
 }

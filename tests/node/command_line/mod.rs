@@ -113,10 +113,11 @@ fn saved_forms(text: &str) -> Vec<Vec<u8>> {
     // Joining such files with `cat` leaves a mark at the start of each.
     let joined = windows.replace('\n', "\n\u{feff}");
 
-    let mut forms = vec![without_last_line_feed.into(), joined.into()];
-    for text in [text, &windows] {
-        forms.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
-        forms.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-    }
-    forms
+    let big_endian = windows.encode_utf16().flat_map(u16::to_be_bytes).collect();
+    vec![without_last_line_feed.into(), utf16(&windows), utf16(&joined), big_endian, joined.into()]
+}
+
+/// The text in the byte order of Windows. It gets no byte order mark unless it has one.
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }

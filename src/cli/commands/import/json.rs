@@ -11,8 +11,8 @@ use crate::cli::commands::input::unreadable;
 use crate::cli::error::CommandResult;
 use crate::config::months_warning;
 use crate::core::duration::parse_duration;
-use crate::sys::text::TextLines;
-use std::io::Read;
+use crate::sys::text::as_utf8;
+use std::io::{BufReader, Read};
 use std::time::Duration;
 
 pub fn import(
@@ -20,8 +20,9 @@ pub fn import(
     format: InputFormat,
     writer: &mut BatchWriter<'_>,
 ) -> CommandResult {
-    let lines = TextLines::new(input, BATCH_BYTES).map_err(unreadable)?;
-    let mut splitter = Splitter::new(lines, writer.client());
+    let mut text = as_utf8(input, BATCH_BYTES).map_err(unreadable)?;
+    let mut splitter =
+        Splitter::new(BufReader::with_capacity(BATCH_BYTES, &mut text), writer.client());
     loop {
         // The lines of a slow producer are written as they arrive.
         if splitter.may_block() {
@@ -45,6 +46,13 @@ fn import_piece(
     splitter: &mut Splitter<'_>,
     writer: &mut BatchWriter<'_>,
 ) -> CommandResult {
+    // This is all that shows of broken UTF-16. An intact export may have the character too.
+    if let Some(line_number) = piece.first_line_with(char::REPLACEMENT_CHARACTER) {
+        let warning = "the input has the character U+FFFD, which stands for text that could not \
+                       be decoded; check the keys and values that have it";
+        writer.warn_once(line_number, warning);
+    }
+
     let mut line_counter = LineCounter::new(piece);
     for document in piece.documents() {
         // An object of keys and values has to be the whole input. Several such objects are more

@@ -5,7 +5,6 @@
 mod snapshot;
 mod json;
 mod splitter;
-mod other_formats;
 mod shapes;
 mod wrappers;
 

@@ -4,19 +4,31 @@
 //! line ends in the middle of a JSON value, as in an indented file, that line and the whole rest of
 //! the input form one piece.
 
-use super::other_formats;
 use crate::api::json_input::{Json, SyntaxError};
 use crate::cli::client::ApiClient;
 use crate::cli::commands::input::{MAX_HELD_BYTES, MAX_HELD_MIB, SHORT_INPUT_BYTES, unreadable};
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use crate::sys::text::TextLines;
+use std::io::{BufRead, BufReader, Read};
 
 /// The longest escape in JSON, `\u0000`, which stands for one byte.
 const MAX_ESCAPE_BYTES: usize = 6;
 
+const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+const NOT_TEXT: &str = "is not UTF-8, nor UTF-16 with a byte order mark: convert it with iconv";
+
+/// python-dotenv's own command would replace each `${NAME}` by a variable of the user's shell, and
+/// kubectl's `--from-env-file` would keep quotes and comments as a part of the values.
+const NOT_JSON: &str = "is not JSON: write {\"key\":\"…\",\"value\":\"…\"} for each key, as export \
+    does, with no comment or code fence; for YAML, use yq -o json or kubectl get -o json; for a \
+    .env file (not TOML, INI or properties), convert it with \
+    python3 -c 'import dotenv, json; print(json.dumps(dotenv.dotenv_values(\
+    stream=open(0, encoding=\"utf-8-sig\"), interpolate=False)))' <FILE, which removes quotes, \
+    comments and \"export\" (pip install python-dotenv), and check the values";
+
 pub struct Splitter<'a> {
-    lines: TextLines<'a>,
+    input: BufReader<&'a mut dyn Read>,
     /// Asked for the sidecar's limit on values when a line is long. A dry run has no sidecar.
     client: Option<&'a ApiClient<'a>>,
     /// The number of the line that was read last.
@@ -45,13 +57,13 @@ enum LineEnd {
 }
 
 impl<'a> Splitter<'a> {
-    pub fn new(lines: TextLines<'a>, client: Option<&'a ApiClient<'a>>) -> Self {
-        Self { lines, client, line_number: 0, calls: 0 }
+    pub fn new(input: BufReader<&'a mut dyn Read>, client: Option<&'a ApiClient<'a>>) -> Self {
+        Self { input, client, line_number: 0, calls: 0 }
     }
 
     /// Whether [`Splitter::next`] may have to wait for more input.
     pub fn may_block(&self) -> bool {
-        self.lines.may_block()
+        !self.input.buffer().contains(&b'\n')
     }
 
     /// Reads the next piece, skipping blank lines.
@@ -60,7 +72,9 @@ impl<'a> Splitter<'a> {
         while let Some(mut line) = self.begin_line()? {
             let line_number = self.line_number;
             if let LineEnd::ValueTooLong { max_value_bytes } = self.finish_line(&mut line)? {
-                self.lines.skip_rest(line).map_err(unreadable)?;
+                if !line.ends_with(b"\n") {
+                    self.input.skip_until(b'\n').map_err(unreadable)?;
+                }
                 return Ok(NextPiece::TooLong { line_number, max_value_bytes });
             }
 
@@ -74,23 +88,11 @@ impl<'a> Splitter<'a> {
                 self.append_remaining_lines(&mut piece)?;
             }
             return match piece.syntax_error() {
-                Some(error) => Err(invalid_line(line_number, &self.explain(piece, &error))),
+                Some(error) => Err(invalid_line(line_number, &piece.explain(&error))),
                 None => Ok(NextPiece::Found(piece)),
             };
         }
         Ok(NextPiece::End)
-    }
-
-    /// Says what is wrong with a piece. If the input does not even begin like JSON, the lines that
-    /// have arrived with the first one help to tell its format.
-    fn explain(&self, piece: JsonPiece, error: &SyntaxError) -> String {
-        let is_first_piece = self.calls == 1;
-        if !is_first_piece || piece.begins_like_json() {
-            return piece.explain(error);
-        }
-
-        let beginning = piece.text + &String::from_utf8_lossy(self.lines.buffered());
-        other_formats::explain_file(&beginning).into()
     }
 
     /// Whether the input holds more than one JSON document, given the `piece` that was just
@@ -108,12 +110,26 @@ impl<'a> Splitter<'a> {
     /// Reads the next line, or the beginning of it if it is long.
     fn begin_line(&mut self) -> CommandResult<Option<Vec<u8>>> {
         self.line_number += 1;
-        self.lines.next_line(SHORT_INPUT_BYTES).map_err(unreadable)
+        let mut line = Vec::new();
+        if !self.extend_line(&mut line)? {
+            return Ok(None);
+        }
+
+        // Files joined by `cat` each keep their mark.
+        if line.starts_with(BYTE_ORDER_MARK) {
+            line.drain(..BYTE_ORDER_MARK.len());
+        }
+        Ok(Some(line))
     }
 
     /// Reads more of a line, and returns whether there was any more.
     fn extend_line(&mut self, line: &mut Vec<u8>) -> CommandResult<bool> {
-        self.lines.extend_line(line, SHORT_INPUT_BYTES).map_err(unreadable)
+        if line.ends_with(b"\n") {
+            return Ok(false);
+        }
+
+        let mut part = self.input.by_ref().take(SHORT_INPUT_BYTES as u64);
+        Ok(part.read_until(b'\n', line).map_err(unreadable)? > 0)
     }
 
     /// Reads the rest of a line. If the line outgrows any record that the sidecar would accept,
@@ -160,7 +176,8 @@ impl<'a> Splitter<'a> {
         }
 
         // The beginning of the line is enough to explain what is wrong.
-        let text = String::from_utf8_lossy(&line[..SHORT_INPUT_BYTES]).into_owned();
+        line.truncate(SHORT_INPUT_BYTES);
+        let text = String::from_utf8_lossy(line).into_owned();
         Err(JsonPiece { text, first_line_number: self.line_number }.too_long())
     }
 
@@ -200,8 +217,7 @@ pub fn invalid_line(line_number: usize, what_is_wrong: &str) -> CommandError {
 }
 
 fn into_text(line: Vec<u8>, line_number: usize) -> CommandResult<String> {
-    String::from_utf8(line)
-        .map_err(|_| invalid_line(line_number, "is not UTF-8: convert it with iconv"))
+    String::from_utf8(line).map_err(|_| invalid_line(line_number, NOT_TEXT))
 }
 
 /// One or more whole lines that should hold whole JSON values, the documents.
@@ -217,13 +233,15 @@ impl JsonPiece {
         Json::parse_all(&self.text).flatten()
     }
 
+    /// The number of the first line that has this character.
+    pub fn first_line_with(&self, character: char) -> Option<usize> {
+        let (before, _) = self.text.split_once(character)?;
+        Some(self.first_line_number + before.matches('\n').count())
+    }
+
     /// Whether the text is valid so far, but a value is still open at its end.
     fn ends_within_value(&self) -> bool {
         self.syntax_error().is_some_and(|error| error.is_eof())
-    }
-
-    fn begins_like_json(&self) -> bool {
-        self.text.trim_start().starts_with(['{', '['])
     }
 
     /// The error for a piece that was too long to be read to its end. A syntax error in the part
@@ -247,8 +265,12 @@ impl JsonPiece {
     /// The rest of a sentence that begins with "line N of the input".
     fn explain(&self, error: &SyntaxError) -> String {
         let first_line = self.text.lines().next().unwrap_or_default().trim();
-        if !self.begins_like_json() {
-            return other_formats::explain_line(first_line).into();
+        // ASCII in UTF-16 is also valid UTF-8, in which every other character is NUL.
+        if first_line.contains('\0') {
+            return NOT_TEXT.into();
+        }
+        if !first_line.starts_with(['{', '[']) {
+            return NOT_JSON.into();
         }
 
         // If one line of NDJSON is cut off, the parser fails on that line or on the next.
