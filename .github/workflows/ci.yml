@@ -16,20 +16,19 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          # The released versions are built from their commits.
+          # The last release is built from its commit.
           fetch-depth: 0
           persist-credentials: false
-      # A released version never changes, and tests/released/run.sh builds those that are missing.
+      # A release never changes, and tests/released/run.sh builds it if it is missing.
       - uses: actions/cache@v5
         with:
           path: target/released
           key: released-bookworm-${{ hashFiles('tests/released/run.sh') }}
-          restore-keys: released-bookworm-
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      # Without the released commits, .ci/run would leave their tests out, and pass.
+      # Without the released commit, .ci/run would leave its tests out, and pass.
       - run: tests/released/run.sh --check
       - run: rustup component add rustfmt clippy
       # The runner's engine cannot see this container's files. Without its socket, .ci/run starts one that can.

@@ -97,7 +97,7 @@ class Group:
     # --- files ---
 
     def check_out(self, release=None):
-        """Puts the manifests of a released version, or the present ones, in the repository's place."""
+        """Puts the manifests of the last release, or the present ones, in the repository's place."""
         shutil.rmtree(self.repository, ignore_errors=True)
         self.repository.mkdir()
 

@@ -49,13 +49,13 @@ def make_sidecar(version, binary, program="gossip-sidecar"):
     make(names, with_libraries("/gossip-sidecar", binary), ["/gossip-sidecar"], user="65532:65532")
 
 
-def make_all(binary, releases):
+def make_all(binary, release):
     ARCHIVES.mkdir()
 
     make_sidecar(VERSION, binary)
     if Path(f"{binary}-minimal").exists():
         make_sidecar(VERSION, f"{binary}-minimal", "gossip-sidecar-minimal")
-    for release in releases:
+    if release:
         make_sidecar(release.version, release.binary)
 
     shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr", "nc", "wget", "mv", "date"]}

@@ -14,7 +14,7 @@ import logs
 from case import CASES, USUAL_DOMAIN
 from group import Group
 from harness.report import suite
-from project import RELEASES
+from project import RELEASE
 from rack import Rack
 from waits import side_by_side
 
@@ -79,7 +79,7 @@ def run_case(case, shared_rack):
 def start_cluster(binary, chosen):
     """Returns the rack that the cases share."""
     cluster.make_certificate()
-    images.make_all(binary, RELEASES)
+    images.make_all(binary, RELEASE)
     cluster.start_control_plane()
     logs.keep()
 

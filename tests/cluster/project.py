@@ -1,4 +1,4 @@
-"""The project's files, released versions and documents, as the cases use them."""
+"""The project's files, last release and documents, as the cases use them."""
 
 import collections
 import os
@@ -11,7 +11,9 @@ from harness.pages import block
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
 
 Release = collections.namedtuple("Release", ["version", "commit", "binary"])
-RELEASES = [Release(*line.split(maxsplit=2)) for line in os.environ["RELEASES"].splitlines()]
+
+# None in a clone that lacks its commit.
+RELEASE = Release(*os.environ["RELEASE"].split(maxsplit=2)) if os.environ["RELEASE"] else None
 
 
 def yaml_block(page, words):

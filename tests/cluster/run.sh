@@ -62,9 +62,9 @@ obstacle=$(print_obstacles | sed -n 1p)
 binary=$(realpath -e "${1:?usage: tests/cluster/run.sh STATIC-BINARY [PATTERN]}") || exit 2
 python=$(command -v "${PYTHON:-python3}") || exit 2
 
-# A shallow clone lacks the released versions, and so the upgrades from them.
-releases=
-if tests/released/run.sh --check; then releases=$(tests/released/run.sh --build "${2:-}") || exit 1; fi
+# A shallow clone lacks the last release, and so the upgrades from it.
+release=
+if tests/released/run.sh --check; then release=$(tests/released/run.sh --build) || exit 1; fi
 
 trap clean_up EXIT
 trap 'exit 130' INT TERM
@@ -73,7 +73,7 @@ rm -rf "$logs"
 mkdir -p "$logs" "$disk"
 
 # In the background, since a trap has to wait for a command in the foreground.
-env --ignore-environment PATH="$PATH" LANG=C.UTF-8 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASES="$releases" \
+env --ignore-environment PATH="$PATH" LANG=C.UTF-8 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASE="$release" \
     CGROUP="$cgroup" CGROUP_HIERARCHIES="${hierarchies[*]}" DISK="$disk" \
     unshare "${namespaces[@]}" tests/cluster/hub.sh "$logs" "$python" -B tests/cluster/main.py "$binary" "${2:-}" &
 wait $!

@@ -32,6 +32,7 @@ spec:
       labels: {{- include "gossip-sidecar.labels" . | nindent 8 }}
         app: shop
     spec:
+      shareProcessNamespace: {{ include "gossip-sidecar.sharesProcesses" . }}
       initContainers: {{- include "gossip-sidecar.container" . | nindent 8 }}
         - {name: migrate, image: shop}
       volumes: {{- include "gossip-sidecar.volumes" . | nindent 8 }}
@@ -98,51 +99,36 @@ VALUES = {
             "LOG_LEVEL": "off",
         },
     },
+    "not enabled": {"enabled": False},
+    "a ready Service": {"readyService": {"enabled": True}},
+    "a ready Service of the user's": {"settings": {"READY_DNS_NAME": "other-ready"}},
+    "another platform": {
+        "namespaceOverride": "edge",
+        "securityContext": {"runAsUser": "", "runAsGroup": 1000},
+        "livenessProbe": {"enabled": False},
+    },
+    "mirrors": {
+        "mirror": [{"prefix": "nginx/"}, {"prefix": "tls/", "name": "tls", "memory": "48Mi", "settle": "1s"}],
+        "token": {"existingSecret": "tokens", "existingReadSecret": "read-tokens"},
+    },
+    "copies for a subchart": {
+        "copyTo": {part: f"web.{part}" for part in ["annotations", "labels", "container", "volumes"]},
+        "mesh": {"enabled": True},
+    },
+    "a log of changes": {"logChanges": ["flags/", "limits/"]},
+    "a guest with threads": {"settings": {"GUEST": "True", "HTTP_THREADS": 2}},
+    "sizes as in Kubernetes": {"maxStoreBytes": "16Mi", "memory": "1.5GiB", "settings": {"MAX_KEY_BYTES": "4Ki"}},
+    "mirrors that reload": {
+        "mirror": [
+            {"prefix": "nginx/", "runAsUser": 101, "reload": {"process": "nginx", "signal": "USR1"}},
+            {"prefix": "rules/", "name": "rules", "plainFiles": True, "fileMode": "0644", "reload": {"url": "http://localhost:9090/"}},
+        ],
+    },
+    "a policy beside the user's": {"allowPeers": True, "networkPolicy": {"enabled": False}},
+    "waiting for a replacement": {"settings": {"AWAIT_REPLACEMENT": True}},
+    "a log in JSON, also from a mirror": {"settings": {"GOSSIP_LOG_FORMAT": "json"}, "mirror": [{"prefix": "nginx/"}]},
+    "a test pod with the user's security context": {"helmTest": {"podSpec": {"securityContext": {"runAsUser": 1000}}}},
 }
-
-RELEASE = tuple(map(int, yaml.safe_load((OLD / "deploy/helm/Chart.yaml").read_text())["version"].split(".")))
-if RELEASE >= (0, 4, 0):
-    VALUES |= {
-        "not enabled": {"enabled": False},
-        "a ready Service": {"readyService": {"enabled": True}},
-        "a ready Service of the user's": {"settings": {"READY_DNS_NAME": "other-ready"}},
-        "another platform": {
-            "namespaceOverride": "edge",
-            "securityContext": {"runAsUser": "", "runAsGroup": 1000},
-            "livenessProbe": {"enabled": False},
-        },
-        "mirrors": {
-            "mirror": [{"prefix": "nginx/"}, {"prefix": "tls/", "name": "tls", "memory": "48Mi", "settle": "1s"}],
-            "token": {"existingSecret": "tokens", "existingReadSecret": "read-tokens"},
-        },
-        "copies for a subchart": {
-            "copyTo": {part: f"web.{part}" for part in ["annotations", "labels", "container", "volumes"]},
-            "mesh": {"enabled": True},
-        },
-    }
-if RELEASE >= (0, 5, 0):
-    SHARING = '      shareProcessNamespace: {{ include "gossip-sidecar.sharesProcesses" . }}\n'
-    TEMPLATE = TEMPLATE.replace("      initContainers:", SHARING + "      initContainers:")
-    VALUES |= {
-        "a log of changes": {"logChanges": ["flags/", "limits/"]},
-        "a guest with threads": {"settings": {"GUEST": "True", "HTTP_THREADS": 2}},
-        "sizes as in Kubernetes": {"maxStoreBytes": "16Mi", "memory": "1.5GiB", "settings": {"MAX_KEY_BYTES": "4Ki"}},
-        "mirrors that reload": {
-            "mirror": [
-                {"prefix": "nginx/", "runAsUser": 101, "reload": {"process": "nginx", "signal": "USR1"}},
-                {"prefix": "rules/", "name": "rules", "plainFiles": True, "fileMode": "0644", "reload": {"url": "http://localhost:9090/"}},
-            ],
-        },
-    }
-if RELEASE >= (0, 6, 0):
-    VALUES |= {
-        "a policy beside the user's": {"allowPeers": True, "networkPolicy": {"enabled": False}},
-        "waiting for a replacement": {"settings": {"AWAIT_REPLACEMENT": True}},
-    }
-if RELEASE >= (0, 8, 0):
-    VALUES |= {"a log in JSON, also from a mirror": {"settings": {"GOSSIP_LOG_FORMAT": "json"}, "mirror": [{"prefix": "nginx/"}]}}
-if RELEASE >= (0, 9, 0):
-    VALUES |= {"a test pod with the user's security context": {"helmTest": {"podSpec": {"securityContext": {"runAsUser": 1000}}}}}
 
 # The group's name is derived from these, each in another way. Another name would start an empty map.
 RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]

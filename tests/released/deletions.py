@@ -1,6 +1,6 @@
 """A pod is away for longer than tombstones last, while keys with and without a ttl are deleted. The group rolls forward and back
-around such absences, and each pod starts from the files that the other binary has left. No live key may be lost, and the keys
-that all binaries involved can prove deleted must stay deleted.
+around such absences, and each pod starts from the files that the other binary has left. No live key may be lost, and no
+deleted key may come back.
 
 Usage: tests/released/deletions.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "deletions: N passed, N failed".
 """
@@ -12,14 +12,11 @@ from urllib.parse import unquote
 from harness.report import eventually, suite
 from harness.sidecar import NET
 from pair import NEW, OLD
-from sidecar import FILES, Sidecar, compare, version_of
+from sidecar import FILES, Sidecar, compare
 
 STAYING, ABSENT = [1, 2], 3
 PLACES = [*STAYING, ABSENT]
 SETTINGS = {"TOMBSTONE_TTL": "4s", "SERVICE_DNS_NAME": ",".join(f"{NET}.{place}" for place in PLACES)}
-
-# The proof covers a key with a ttl only among binaries that keep expiry watermarks.
-OLD_HAS_WATERMARKS = version_of(OLD) >= (0, 6, 0)
 
 stack = contextlib.ExitStack()
 nodes = {}
@@ -63,7 +60,7 @@ def write(name):
     live.update([f"key/{name}/kept-flag", f"key/{name}/kept-login"])
 
 
-def miss_deletions(name, rejoining_binary, proves_login):
+def miss_deletions(name, rejoining_binary):
     """Deletes two of the keys that `write` has written, while one node is away."""
     flag, login = f"key/{name}/deleted-flag", f"key/{name}/deleted-login"
     nodes.pop(ABSENT).stop()
@@ -76,16 +73,13 @@ def miss_deletions(name, rejoining_binary, proves_login):
     await_ready(name, ABSENT)
     confirmed(name, ABSENT, "PUT", "/map/back", 2, b"on")
 
-    # Without a proof the login comes back, as it does among pods of 0.5.0.
-    if not proves_login:
-        live.add(login)
     for place in PLACES:
         compare(f"{name}: node {place} has the live keys and no others", sorted(live), sorted(keys_of(place)))
 
 
-def absence(name, rejoining_binary, proves_login):
+def absence(name, rejoining_binary):
     write(name)
-    miss_deletions(name, rejoining_binary, proves_login)
+    miss_deletions(name, rejoining_binary)
 
 
 def roll(name, binary, places):
@@ -99,17 +93,17 @@ with suite("deletions"), stack:
     for place in PLACES:
         await_ready("first", place)
 
-    absence("old-files", NEW, proves_login=OLD_HAS_WATERMARKS)
-    absence("old-peers", NEW, proves_login=OLD_HAS_WATERMARKS)
+    absence("old-files", NEW)
+    absence("old-peers", NEW)
 
     roll("forward", NEW, STAYING)
-    absence("all-new", NEW, proves_login=True)
-    absence("rolled-back", OLD, proves_login=OLD_HAS_WATERMARKS)
+    absence("all-new", NEW)
+    absence("rolled-back", OLD)
 
     roll("back", OLD, STAYING)
-    absence("all-old", OLD, proves_login=OLD_HAS_WATERMARKS)
+    absence("all-old", OLD)
 
-    # What the older binary has left behind spoils no later evidence, even about the logins that it has written.
+    # What the released binary has left behind spoils no later evidence, even about the logins that it has written.
     write("written-by-old")
     roll("forward again", NEW, PLACES)
-    miss_deletions("written-by-old", NEW, proves_login=True)
+    miss_deletions("written-by-old", NEW)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from harness.report import check, suite
 from pair import NEW, OLD
-from sidecar import Sidecar, compare, file, run, version_of
+from sidecar import Sidecar, compare, file, run
 
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 VALUES = {"text": "é ✓\n".encode(), "bytes": bytes(range(256)), "empty": b"", 'a "key"/ %2F\\': b"=", "large": b"v" * 100000}
@@ -67,6 +67,5 @@ with suite("exports"):
     carry("an export of the released version", OLD, NEW, 1)
     carry("an export of the new version", NEW, OLD, 3)
 
-    if version_of(OLD) >= (0, 2, 0):
-        carry_ttl_and_default("an export of the released version", OLD, NEW, 1)
-        carry_ttl_and_default("an export of the new version", NEW, OLD, 3)
+    carry_ttl_and_default("an export of the released version", OLD, NEW, 1)
+    carry_ttl_and_default("an export of the new version", NEW, OLD, 3)

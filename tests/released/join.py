@@ -1,4 +1,4 @@
-"""The join, which came with 0.7.0. A pod takes a caller that asks for addresses for a new pod, and makes that caller its peer although
+"""The join: a pod takes a caller that asks for addresses for a new pod, and makes that caller its peer although
 DNS does not list it. A guest must not pass for such a pod.
 
 Usage: tests/released/join.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "join: N passed, N failed".

@@ -1,4 +1,4 @@
-"""The lines of GOSSIP_LOG_FORMAT=json, which came with 0.8.0. Collectors rely on their members, and users have copied the release's
+"""The lines of GOSSIP_LOG_FORMAT=json. Collectors rely on their members, and users have copied the release's
 rewind.sh. samples.py gives the release's lines to the new rewind.sh.
 
 Usage: tests/released/json_log.py RELEASED-BINARY NEW-BINARY RELEASED-REWIND    Needs jq.

@@ -36,14 +36,18 @@ VOLUME = FILES / "volume"
 VOLUME.mkdir()
 (VOLUME / "gossip.keys").write_bytes(run(BINARY, ["keygen"])[1])
 
-# What users add to a workload that has the sidecar. Not every release has all of it. The examples have `ready` since 0.4.0.
-ADDITIONS = [["sealed"], ["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"], ["mirror"]]
+# What users add to a workload that has the sidecar.
+ADDITIONS = [["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"], ["mirror"]]
 
-# What users add to a workload without the sidecar, since 0.6.0.
-INSTALLS = [["sidecar"], ["sidecar", "allow-peers"], ["sidecar", "budget"], ["sidecar", "await-replacement"]]
+# What users add to a workload without the sidecar.
+INSTALLS = [["sidecar"], ["sidecar", "allow-peers"], ["sidecar", "budget"], ["sidecar", "await-replacement"], ["only-labelled", "sidecar"]]
+INSTALLS += [["sidecar", "backup"], ["sidecar", "spread"], ["sidecar", "one-per-node", "tolerate-outages", "fs-group", "snapshots/node"]]
 
-# The same where only the workloads with a role get the sidecar, since 0.8.0.
-INSTALLS += [["only-labelled", "sidecar"]]
+# A DaemonSet has a pod on each node already, and so refuses these.
+SPREADING = {"spread", "one-per-node"}
+
+# The components that have no folder of their own for each kind of workload.
+FOR_ANY_KIND = ["only-labelled", "spread", "one-per-node", "tolerate-outages", "fs-group"]
 
 # For each kind of workload, its folder in deploy/ and in deploy/example/.
 KIND_FOLDERS = ["", "statefulset", "daemonset"]
@@ -52,6 +56,9 @@ KIND_FOLDERS = ["", "statefulset", "daemonset"]
 PATHS = [
     "plain.yaml",
     "job.yaml",
+    "backup/backup.yaml",
+    "backup/reader.yaml",
+    "snapshots/node/volume/volume.yaml",
     "encryption/job.yaml",
     "injection/group.yaml",
     "injection/policy.yaml",
@@ -70,6 +77,13 @@ def with_member(path):
     return yaml.safe_dump_all([*objects, member])
 
 
+def in_namespace(path):
+    objects = list(yaml.safe_load_all(path.read_text()))
+    for it in objects:
+        it["metadata"]["namespace"] = "shop"
+    return yaml.safe_dump_all(objects)
+
+
 def load(tree):
     """What a source tree has for users, by kind and name: whole files, and its components merged into the released examples."""
     deploy = Path(tempfile.mkdtemp(dir=FILES))
@@ -78,9 +92,10 @@ def load(tree):
     folders = [str(it.parent.relative_to(OLD / "deploy")) for it in sorted(OLD.glob("deploy/example/**/kustomization.yaml"))]
 
     for kind, additions in itertools.product(KIND_FOLDERS, ADDITIONS + INSTALLS):
-        components = [Path(it) if it == "only-labelled" else Path(kind, it) for it in additions]
+        components = [Path(it) if it in FOR_ANY_KIND else Path(kind, it) for it in additions]
+        components = [it for it in components if kind != "daemonset" or it.name not in SPREADING]
         if all((OLD / "deploy" / it).exists() for it in components):
-            folder = "with-" + "-and-".join(map(str, components)).replace("/", "-")
+            folder = "with-" + "-and-".join(str(Path(kind, it)) for it in additions).replace("/", "-")
             overlay = {"resources": [f"../example/{kind}"], "components": [f"../{it}" for it in components]}
             (deploy / folder).mkdir()
 
@@ -92,13 +107,15 @@ def load(tree):
             if "only-labelled" in additions:
                 (deploy / folder / workload).write_text(with_member(deploy / folder / workload))
 
+            if "snapshots/node" in additions:
+                (deploy / folder / workload).write_text(in_namespace(deploy / folder / workload))
+
             (deploy / folder / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
             folders.append(folder)
 
     texts = {folder: subprocess.check_output([*KUSTOMIZE, str(deploy / folder)]) for folder in folders}
     for path in PATHS:
-        if (OLD / "deploy" / path).exists():
-            texts[path] = (tree / "deploy" / path).read_text()
+        texts[path] = (tree / "deploy" / path).read_text()
     return {
         path: {f"{it['kind']} {it['metadata']['name']}": it for it in yaml.safe_load_all(text) if it}
         for path, text in texts.items()
@@ -118,10 +135,6 @@ def selection(document, pod_labels):
         return [spec.get("selector")]
 
     selector = SELECTOR_OF[document["kind"]](spec)
-    # A correction: the budgets of two variants overlapped, so the component's also selects by a label that pods have since 0.3.0.
-    if document["kind"] == "PodDisruptionBudget":
-        pod_labels = {"gossip-sidecar/service": document["metadata"]["name"]} | pod_labels
-
     strangers = dict.fromkeys(pod_labels, "another")
     return {"the released pods": selects(selector, pod_labels), "strangers": selects(selector, strangers)}
 
@@ -135,7 +148,7 @@ def labels_of_pods(objects):
 def identity(document, pod_labels):
     """By what others know an object: its labels, whom it selects, and the names, ports and volumes in it."""
     spec = document.get("spec", {})
-    pod = spec.get("template", {})
+    pod = spec.get("jobTemplate", document).get("spec", {}).get("template", {})
     containers = [it for kind in ["initContainers", "containers"] for it in pod.get("spec", {}).get(kind, [])]
     variables = [variable for it in containers for variable in it.get("env", [])]
     return {
@@ -236,11 +249,10 @@ for path, objects in old.items():
 
 workloads = [(path, it) for path, objects in old.items() for it in objects.values() if it["kind"] in WORKLOADS]
 
-# After `kubectl rollout undo`, Kubernetes refuses a manifest in which a probe is of another kind. That befell those of 0.1.0.
-if 'version = "0.1.0"' not in (OLD / "Cargo.toml").read_text().splitlines():
-    for path, workload in workloads:
-        successor = new[path][f"{workload['kind']} {workload['metadata']['name']}"]
-        compare(f"{path}: no probe changes its kind", kinds_of_probes(workload), kinds_of_probes(successor))
+# After `kubectl rollout undo`, Kubernetes refuses a manifest in which a probe is of another kind.
+for path, workload in workloads:
+    successor = new[path][f"{workload['kind']} {workload['metadata']['name']}"]
+    compare(f"{path}: no probe changes its kind", kinds_of_probes(workload), kinds_of_probes(successor))
 
 for place, (path, workload) in enumerate(workloads, 1):
     container, settings, arguments = sidecar_of(workload)

@@ -1,14 +1,10 @@
-"""The lines that came with 0.5.0 in wire protocol 2. A called node says with `?map` whether it has the whole map. Asked with `?silent`,
-it says with `?left` that a pod has drained. With `?mixed` it tells of a pod of an earlier release. A released and a new node call each
-other through a tap, which records what the called one says.
+"""A called node says with `?map` whether it has the whole map. Asked with `?silent`, it says with `?left` that a pod has drained. A
+released and a new node call each other through a tap, which records what the called one says.
 
-Usage: tests/released/map_status.py RELEASED-BINARY NEW-BINARY BINARY-BEFORE-0.5.0
-The last line is the verdict: "map-status: N passed, N failed".
+Usage: tests/released/map_status.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "map-status: N passed, N failed".
 """
 
 import re
-import sys
-from pathlib import Path
 
 from harness.report import check, eventually, suite
 from harness.sidecar import NET
@@ -16,7 +12,6 @@ from pair import BRISK, call_both_ways
 from sidecar import Sidecar
 from tap import Tap
 
-EARLIER = Path(sys.argv[3]).resolve()
 ABSENT_PEER = f"{NET}.255"
 DEGRADED_MS = 3_600_000
 
@@ -78,15 +73,5 @@ def check_departure(name, caller_binary, called_binary, place):
             await_line(f"{name}: a newcomer learns that one has left", tap, rb"\?left " + re.escape(leaver_ip).encode() + rb" \d+")
 
 
-def check_mixed(name, caller_binary, called_binary, place):
-    group = listing(f"{NET}.{place}", f"{NET}.{place + 3}")
-
-    with Sidecar(called_binary, place, group) as called, Sidecar(EARLIER, place + 3, group):
-        tap = Tap(place + 1, called)
-
-        with Sidecar(caller_binary, place + 2, listing(tap.ip, ABSENT_PEER)):
-            await_line(f"{name}: a newcomer learns of the pod of an earlier release", tap, rb"\?mixed \d+")
-
-
 with suite("map-status"):
-    call_both_ways(check_whole, check_degraded, check_starting, check_departure, check_mixed)
+    call_both_ways(check_whole, check_degraded, check_starting, check_departure)

@@ -1,6 +1,6 @@
 """Files beside the snapshot tell the next process what the last one knew: `.unready`, that the saved keys may not be the whole
 map, and `.damage`, that damage has yet to be reported. One binary leaves each marker and crashes, and the other one has to heed it.
-Since 0.5.0, a line in `.unready` says until when the node that saved the keys is degraded.
+A line in `.unready` says until when the node that saved the keys is degraded.
 
 Usage: tests/released/markers.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "markers: N passed, N failed".
 """
@@ -13,8 +13,8 @@ from pathlib import Path
 from harness.report import check, eventually, suite
 from harness.sidecar import NET
 from harness.wait import until
-from pair import OLD, TURNS
-from sidecar import FILES, Sidecar, compare, version_of
+from pair import TURNS
+from sidecar import FILES, Sidecar, compare
 
 NODE, PEER = 1, 2
 SETTINGS = {"DRAIN_TIMEOUT": "0s"}
@@ -109,5 +109,4 @@ with suite("markers"):
     for direction, binaries in TURNS.items():
         check_unready(direction, *binaries)
         check_damage(direction, *binaries)
-        if version_of(OLD) >= (0, 5, 0):
-            check_degraded(direction, *binaries)
+        check_degraded(direction, *binaries)

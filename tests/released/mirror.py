@@ -1,20 +1,16 @@
 """The folder of `mirror` outlives the program that wrote it, and applications rely on its links. A released binary and a new one take
-turns on one folder, which must show the same files and links as if the released one had done it all. Only subfolders differ: 0.4.0
-has made links, and later versions make real ones.
+turns on one folder, which must show the same files and links as if the released one had done it all.
 
 Usage: tests/released/mirror.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "mirror: N passed, N failed".
 """
 
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
 from harness.report import eventually, suite
 from pair import NEW, OLD, TURNS
-from sidecar import FILES, Sidecar, compare, run, version_of
-
-HAS_REAL_SUBFOLDERS = version_of(OLD) >= (0, 5, 0)
+from sidecar import FILES, Sidecar, compare, run
 
 # The changes before each turn. None deletes a key.
 CHANGES = [
@@ -56,9 +52,6 @@ def check_turns(name, node, binaries, options=()):
         expected = {key: value for key, value in (expected | changes).items() if value is not None}
 
         run(OLD, [*mirror_arguments(node, reference), "--once", *options])
-        # As CHANGELOG.md says for a roll-back.
-        if binary == OLD and turn > 1 and not HAS_REAL_SUBFOLDERS:
-            shutil.rmtree(shared / "folder")
         code, _, complaint = run(binary, [*mirror_arguments(node, shared), "--once", *options])
 
         compare(f"{name}, turn {turn}: the mirror continues the folder", (0, b""), (code, complaint))
@@ -66,8 +59,7 @@ def check_turns(name, node, binaries, options=()):
         if "--plain-files" not in options:
             compare(f"{name}, turn {turn}: so are those under ..data", sorted(expected.items()), files_in(shared / "..data"))
         compare(f"{name}, turn {turn}: the links are those of the release", links_in(reference), links_in(shared))
-        if HAS_REAL_SUBFOLDERS:
-            compare(f"{name}, turn {turn}: so are the subfolders and plain files", kinds_in(reference), kinds_in(shared))
+        compare(f"{name}, turn {turn}: so are the subfolders and plain files", kinds_in(reference), kinds_in(shared))
 
 
 def check_staging(name, node, first, second):
@@ -102,6 +94,5 @@ with suite("mirror"), Sidecar(NEW, 1) as sidecar:
         check_turns(direction, sidecar, [first, second, first])
         check_lock(direction, sidecar, first, second)
 
-        if version_of(OLD) >= (0, 5, 0):
-            check_turns(f"{direction}-plain", sidecar, [first, second, first], ["--plain-files"])
-            check_staging(direction, sidecar, first, second)
+        check_turns(f"{direction}-plain", sidecar, [first, second, first], ["--plain-files"])
+        check_staging(direction, sidecar, first, second)

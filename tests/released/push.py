@@ -1,5 +1,5 @@
 """Groups of released and new sidecars whose rounds are an hour apart: a write still reaches every node at once, whoever takes it.
-If the released version can push, the write is pushed, without any exchange.
+The write is pushed, without any exchange.
 
 Usage: tests/released/push.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "push: N passed, N failed".
 """
@@ -12,7 +12,7 @@ from harness.report import check, eventually, suite
 from harness.sidecar import NET
 from harness.wait import until
 from pair import NEW, OLD
-from sidecar import Sidecar, compare, file, run, version_of
+from sidecar import Sidecar, compare, file, run
 
 PAIR = {1: OLD, 2: NEW}
 DOZEN = {place: NEW if place % 3 else OLD for place in range(101, 113)}
@@ -102,22 +102,20 @@ def check_transport(name, group, transport):
 
 
 with suite("push"):
-    # Between versions without push, exchanges and relays do its job.
     with running(DOZEN, {}) as nodes:
         for number, node in enumerate(nodes):
             spread(nodes, node, next(keys), "a value")
             check(True, f"a mixed group gets the write of node {number} at once")
 
-    if version_of(OLD) >= (0, 3, 0):
-        encrypted = {"GOSSIP_KEY_FILE": file("keys", run(OLD, ["keygen"])[1])}
+    encrypted = {"GOSSIP_KEY_FILE": file("keys", run(OLD, ["keygen"])[1])}
 
-        for transport, settings in [("plain", {}), ("encrypted", encrypted)]:
-            with running(PAIR, settings) as nodes:
-                for node in nodes:
-                    check_push(f"a {transport} pair", nodes, node)
-                check_transport(f"a {transport} pair", nodes, transport)
+    for transport, settings in [("plain", {}), ("encrypted", encrypted)]:
+        with running(PAIR, settings) as nodes:
+            for node in nodes:
+                check_push(f"a {transport} pair", nodes, node)
+            check_transport(f"a {transport} pair", nodes, transport)
 
-            with running(TREE, settings) as nodes:
-                for node in nodes[:2]:
-                    check_passing_on(f"a {transport} tree", nodes, node)
-                check_transport(f"a {transport} tree", nodes, transport)
+        with running(TREE, settings) as nodes:
+            for node in nodes[:2]:
+                check_passing_on(f"a {transport} tree", nodes, node)
+            check_transport(f"a {transport} tree", nodes, transport)

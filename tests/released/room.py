@@ -1,4 +1,4 @@
-"""The lines about room that came with 0.6.0. A called node says with `?size` what its map takes, and with `?room` that it has left
+"""The lines about room. A called node says with `?size` what its map takes, and with `?room` that it has left
 records out only for lack of room. With `?keeps` it names a silent pod whose TOMBSTONE_TTL holds the purge up. A released and a new node
 call each other through a tap, which records what the called one says.
 

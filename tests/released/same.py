@@ -1,7 +1,8 @@
 """Runs a released binary and a new one with the same settings, commands and requests. What the released one accepts, does,
 names and counts, the new one must too; what it refuses, the new one refuses with the same exit code on the same streams.
 
-Usage: tests/released/same.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "same: N passed, N failed".
+Usage: tests/released/same.py RELEASED-BINARY NEW-BINARY RELEASED-MINIMAL NEW-MINIMAL
+The last line is the verdict: "same: N passed, N failed".
 """
 
 import base64
@@ -20,12 +21,11 @@ from pathlib import Path
 from harness import HANG_LIMIT_SECS
 from harness.report import check
 from harness.wait import until
-from sidecar import FILES, NET, Sidecar, comes_true, compare, file, finish, run, version_of
+from sidecar import FILES, NET, Sidecar, comes_true, compare, file, finish, run
 
-OLD, NEW = (str(Path(path).resolve()) for path in sys.argv[1:3])
-RELEASE = version_of(OLD)
-# For addresses that are not the test's own. The releases are compared at the same time, so each has ports of its own.
-FIRST_PORT = random.randrange(10000, 30000, 10000) + RELEASE[1] % 20 * 500
+OLD, NEW, OLD_MINIMAL, NEW_MINIMAL = (str(Path(path).resolve()) for path in sys.argv[1:5])
+# For addresses that are not the test's own. Two runs at the same time are likely to get different ports.
+FIRST_PORT = random.randrange(10000, 30000, 500)
 TOKEN = "a-token-of-a-client"
 READ_TOKEN = "a-token-of-a-reader"
 ABSENT_PEER = f"{NET}.255"
@@ -38,32 +38,45 @@ ONE_READ_TOKEN = file("read-token", READ_TOKEN)
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 DURATIONS = ["250ms", "1s", "90s", "5m", "1h", "1h30m", "1h 30m", "2min", "1day", "0s", "0ms", "0", "1", "1.5s", "-1s", "soon", "367days"]
 SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "-1", "many"]
-TRUTHS = ["true", "false", "1", "yes"]
+SIZES += ["64Ki", "1Mi", "1.5Mi", "1Gi", "1M", "1m"]
+TRUTHS = ["true", "false", "1", "yes", "True", "FALSE"]
+TOKEN_FILES = [
+    ONE_TOKEN,
+    file("tokens", f"another-token-of-a-client\n\n{TOKEN}\n"),
+    file("short-token", "short\n"),
+    file("empty", ""),
+    "/no/such/file",
+]
+SERVICES = ["IP", "IP , IP:46747", "a:b:c", "a b", "a,", "a:0"]
+FOREIGN_SERVICES = ["gossip-sidecar", "shop-gossip.shop.svc.cluster.local.", "a_b:1,c.d", "10.0.0.7:46747 , [fd00::7]:46747", "::1"]
 
 # Each setting in the forms that people write, right and wrong; the released binary says which is which. IP stands for an address
 # of the test's own.
 FORMS = {
-    "CLIENT_PORT": ["80", "8080", "08080", "+8080", "65535", "0", "65536", "http", " 80"],
+    "CLIENT_PORT": ["80", "8080", "08080", "+8080", "65535", "0", "65536", "http", " 80", "off"],
     "CLIENT_BIND": ["127.0.0.1", "::1", "IP,127.0.0.1", " IP , 127.0.0.1 ", "[::1]", "IP,", "IP:80", "localhost"],
-    "API_TOKEN_FILE": [
-        ONE_TOKEN,
-        file("tokens", f"another-token-of-a-client\n\n{TOKEN}\n"),
-        file("short-token", "short\n"),
-        file("empty", ""),
-        "/no/such/file",
-    ],
+    "CLIENT_SOCKET": [f"{FILES}/IP.sock", "/no/such/folder/http.sock"],
+    "CLIENT_SOCKET_MODE": ["660", "0600", "777", "888", "1777", "rw"],
+    "API_TOKEN_FILE": TOKEN_FILES,
+    "API_READ_TOKEN_FILE": [ONE_READ_TOKEN, *TOKEN_FILES],
     "CLIENT_INSECURE": TRUTHS,
     "ALLOWED_HOSTS": ["map.example", "a.example, map.example", "a.example", "map.example:80", "a b"],
     "METRICS_BIND": ["IP:9464", "IP:9464,IP:9465", "IP", "9464", "IP:0"],
     "PEER_PORT": ["46747", "1024", "0", "70000", "gossip"],
     "PEER_BIND": ["127.0.0.1", "IP, 127.0.0.1", "IP:1", "localhost"],
-    "SERVICE_DNS_NAME": ["IP", "IP , IP:46747", "a:b:c", "a b", "a,", "a:0"],
+    "SERVICE_DNS_NAME": SERVICES,
+    "READY_DNS_NAME": SERVICES,
+    "DNS_CACHE_TIME": DURATIONS,
     "MY_POD_IP": ["IP", "fd00::7", "[fd00::7]", "pod-1"],
     "MY_POD_NAME": ["pod-1", "a pod"],
     "CLUSTER": ["shop-eu.1", "A_b", "a b", "a/b", "é", "x" * 63, "x" * 64, "x" * 65, "x" * 300],
+    "GUEST": TRUTHS,
     "GOSSIP_KEY_FILE": [
         ONE_KEY,
         file("two-keys", f"# new\n{KEYS[1]}\n{KEYS[0]}"),
+        file("key-in-utf-16", KEYS[0].encode("utf-16")),
+        file("url-safe-key", base64.urlsafe_b64encode(b"\xfb\xff" * 16)),
+        file("raw-key", base64.b64decode(KEYS[0])),
         file("no-key", "not a key\n"),
         "/no/such/file",
     ],
@@ -71,61 +84,32 @@ FORMS = {
     "SYNC_INTERVAL": [*DURATIONS, "10ms", "9ms"],
     "MAX_KEY_BYTES": [*SIZES, "512"],
     "MAX_VALUE_BYTES": SIZES,
-    "MAX_STORE_BYTES": [*SIZES, "1024GiB", "1025GiB"],
+    "MAX_STORE_BYTES": [*SIZES, "1024GiB", "1025GiB", "1Ti", "1T", "2Ti", "1e6", "4E6", "1e99"],
+    "MAX_CONNECTIONS": ["1", "16", "100", "16384", "1000000", "0", "-1", "1k", "many"],
+    "HTTP_THREADS": ["1", "2", "4", "0", "5", "many"],
     "DEFAULTS_DIR": [DEFAULTS, "/no/such/folder"],
+    "FLAGS_PREFIX": ["flags/", "features/", "/", "a b", "é", "x" * 2000],
+    "SNAPSHOT_FILE": [f"{FILES}/IP.snapshot", "/no/such/folder/map"],
+    "SNAPSHOT_INTERVAL": DURATIONS,
     "TOMBSTONE_TTL": DURATIONS,
     "READY_TIMEOUT": DURATIONS,
     "DRAIN_TIMEOUT": DURATIONS,
+    "AWAIT_REPLACEMENT": TRUTHS,
     "LOG_LEVEL": ["off", "error", "warn", "info", "debug", "trace", "INFO", "Warn", "verbose", "3"],
+    "GOSSIP_LOG_FORMAT": ["logfmt", "json", "JSON", "Logfmt", " json", "text"],
+    "LOG_CHANGES": ["*", "flags/", "a, flags/", "flags/*", "a,"],
 }
 # With these a sidecar would listen beyond loopback, ask a DNS server, or call somebody else, so they are parsed and not served.
 ONLY_PARSED = {
     "CLIENT_BIND": ["0.0.0.0", "::", "::,0.0.0.0", "10.0.0.7"],
     "METRICS_BIND": ["[::1]:9464", "0.0.0.0:9464", "0.0.0.0:9464,[::]:9464"],
     "PEER_BIND": ["::", "0.0.0.0", "::,0.0.0.0"],
-    "SERVICE_DNS_NAME": ["gossip-sidecar", "shop-gossip.shop.svc.cluster.local.", "a_b:1,c.d", "10.0.0.7:46747 , [fd00::7]:46747", "::1"],
-}
-if RELEASE >= (0, 2, 0):
-    FORMS["CLIENT_PORT"] += ["off"]
-    FORMS["GOSSIP_KEY_FILE"] += [
-        file("key-in-utf-16", KEYS[0].encode("utf-16")),
-        file("url-safe-key", base64.urlsafe_b64encode(b"\xfb\xff" * 16)),
-        file("raw-key", base64.b64decode(KEYS[0])),
-    ]
-    FORMS |= {
-        "CLIENT_SOCKET": [f"{FILES}/IP.sock", "/no/such/folder/http.sock"],
-        "CLIENT_SOCKET_MODE": ["660", "0600", "777", "888", "1777", "rw"],
-        "SNAPSHOT_FILE": [f"{FILES}/IP.snapshot", "/no/such/folder/map"],
-        "SNAPSHOT_INTERVAL": DURATIONS,
-    }
+    "SERVICE_DNS_NAME": FOREIGN_SERVICES,
+    "READY_DNS_NAME": FOREIGN_SERVICES,
     # What Kubernetes sets for a Service named "client" or "peer".
-    ONLY_PARSED |= {"CLIENT_PORT": ["tcp://10.0.0.7:80"], "PEER_PORT": ["tcp://10.0.0.7:80"]}
-if RELEASE >= (0, 3, 0):
-    FORMS |= {
-        "DNS_CACHE_TIME": DURATIONS,
-        "MAX_CONNECTIONS": ["1", "16", "100", "16384", "1000000", "0", "-1", "1k", "many"],
-        "FLAGS_PREFIX": ["flags/", "features/", "/", "a b", "é", "x" * 2000],
-    }
-if RELEASE >= (0, 4, 0):
-    FORMS |= {
-        "API_READ_TOKEN_FILE": [ONE_READ_TOKEN, *FORMS["API_TOKEN_FILE"]],
-        "READY_DNS_NAME": FORMS["SERVICE_DNS_NAME"],
-    }
-    ONLY_PARSED |= {"READY_DNS_NAME": ONLY_PARSED["SERVICE_DNS_NAME"]}
-if RELEASE >= (0, 5, 0):
-    FORMS |= {
-        "GUEST": [*TRUTHS, "True", "FALSE"],
-        "HTTP_THREADS": ["1", "2", "4", "0", "5", "many"],
-        "LOG_CHANGES": ["*", "flags/", "a, flags/", "flags/*", "a,"],
-        "CLIENT_INSECURE": [*TRUTHS, "True", "FALSE"],
-    }
-    for size_setting in ["MAX_KEY_BYTES", "MAX_VALUE_BYTES", "MAX_STORE_BYTES"]:
-        FORMS[size_setting] = [*FORMS[size_setting], "64Ki", "1Mi", "1.5Mi", "1Gi", "1M", "1m"]
-if RELEASE >= (0, 6, 0):
-    FORMS["AWAIT_REPLACEMENT"] = FORMS["GUEST"]
-    FORMS["MAX_STORE_BYTES"] += ["1Ti", "1T", "2Ti", "1e6", "4E6", "1e99"]
-if RELEASE >= (0, 8, 0):
-    FORMS["GOSSIP_LOG_FORMAT"] = ["logfmt", "json", "JSON", "Logfmt", " json", "text"]
+    "CLIENT_PORT": ["tcp://10.0.0.7:80"],
+    "PEER_PORT": ["tcp://10.0.0.7:80"],
+}
 
 
 def flag(name):
@@ -136,31 +120,14 @@ def flag(name):
 
 
 def whole_help(binary):
-    """--help, and the options that it leaves to `help mirror` since 0.6.0, in the form in which it listed them before."""
-    text = run(binary, ["--help"])[1]
-    if binary == OLD and RELEASE < (0, 6, 0):
-        return text
-
-    options = re.findall(rb"^  --.*", run(binary, ["help", "mirror"])[1], re.MULTILINE)
-    return text + b"".join(option + b" (mirror)\n" for option in options)
+    """--help, and the options that it leaves to `help mirror`."""
+    options = re.findall(rb"^  --.*\n", run(binary, ["help", "mirror"])[1], re.MULTILINE)
+    return run(binary, ["--help"])[1] + b"".join(options)
 
 
 def words_of_help(binary):
     """The commands, options and settings that --help lists, each at the beginning of a line."""
     return re.findall(r"^  (--[\w-]+|\w+)(?= )", whole_help(binary).decode(), re.MULTILINE)
-
-
-# Since 0.5.0 the page uses the manual's words.
-RENAMED_ON_PAGE = {b"Node": b"Id", b"Cluster": b"Group", b"Members": b"Peers", b"this node": b"this pod"}
-RENAMED_ON_PAGE[b"No write of another"] = b"No write from another"
-
-# The commands and options whose descriptions 0.5.0 has reworded. Their names and arguments, and the commands that take them, still count.
-REWORDED_IN_HELP = re.compile(
-    rb"""^(\ \ (?:get|put|list|watch|mirror|export|import
-                 |--(?:prefix|changed|replicas|wait|salvage|from|if-match|empty|exec|settle|service))
-           (?:\ [\[A-Z]\S*)*)\ .*?(\ \([a-z, ]+\))?$""",
-    re.MULTILINE | re.VERBOSE,
-)
 
 
 def texts(binary):
@@ -174,12 +141,6 @@ def texts(binary):
     found["/metrics"] = re.sub(rb"^(# HELP \S+) .*", rb"\1", found["/metrics"], flags=re.MULTILINE)
     # Nor are the page's markup and style. What it says is.
     found["/"] = re.sub(rb"<style>.*</style>|<[^>]*>", b" ", found["/"], flags=re.DOTALL)
-    if binary == OLD and RELEASE < (0, 5, 0):
-        for old, new in RENAMED_ON_PAGE.items():
-            found["/"] = found["/"].replace(old, new)
-        found["--help"] = REWORDED_IN_HELP.sub(rb"\1\2", found["--help"])
-        # This example has moved to a line of its own.
-        found["--help"] = found["--help"].replace(b" gossip-sidecar put --", b"\ngossip-sidecar put --")
     varying = r"\b[0-9a-f]{7,}\b(-dirty)?|\bunknown\b|\d[\d.]*( ?m?s\b)?"
     return {name: re.sub(varying, "N", text.decode()).splitlines() for name, text in found.items()}
 
@@ -241,18 +202,15 @@ REQUESTS = [
     ("PUT", "/map/large", b"v" * 70000),
     ("GET", "/keys?prefix=a"),
     ("DELETE", "/map/a"),
-]
-if RELEASE >= (0, 3, 0):
+    ("GET", "/problems"),
     # FLAGS_PREFIX decides which of the two flags is found.
-    REQUESTS += [
-        ("GET", "/problems"),
-        ("PUT", "/map/flags/first", b"on"),
-        ("PUT", "/map/features/second", b"on"),
-        ("POST", "/ofrep/v1/evaluate/flags/first"),
-        ("POST", "/ofrep/v1/evaluate/flags/second"),
-    ]
-if RELEASE >= (0, 4, 0):
-    REQUESTS += [("PUT", "/map/confirmed?replicas=ready&wait=1s", b"value"), ("GET", "/?prefix=flags/&after=flags/a")]
+    ("PUT", "/map/flags/first", b"on"),
+    ("PUT", "/map/features/second", b"on"),
+    ("POST", "/ofrep/v1/evaluate/flags/first"),
+    ("POST", "/ofrep/v1/evaluate/flags/second"),
+    ("PUT", "/map/confirmed?replicas=ready&wait=1s", b"value"),
+    ("GET", "/?prefix=flags/&after=flags/a"),
+]
 # Counters, and what else differs between two runs of one binary or between two builds.
 OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest|connections|bodyBytes|responseBytes")
 
@@ -297,12 +255,10 @@ def served(binary, place, settings):
         code, out, log = sidecar.stop()
         seen["exit code"] = code
         seen["standard output"] = out
-        if "wrote the snapshot" in log or "SNAPSHOT_INTERVAL" in settings:
-            # Corrected since 0.2.0: the writes of a lone pod are not at risk once they are saved. A save that comes before the
-            # exit, after a short interval, is not logged.
-            log = log.replace('level=warn msg="exiting without a peer', 'level=info msg="exiting without a peer')
         if "SNAPSHOT_FILE" in settings:
-            # Whether the file is read before or after the peers are known is a matter of chance, in every version.
+            # A lone pod warns only of writes that it has not saved, and whether a save comes before the exit is a matter of chance.
+            log = log.replace('level=warn msg="exiting without a peer', 'level=info msg="exiting without a peer')
+            # Whether the file is read before or after the peers are known is a matter of chance too.
             log = re.sub(r'level=warn(?= msg="ready after \d+ ms (since READY_TIMEOUT|of waiting))', "level=info", log)
         seen["levels in the log"] = set(re.findall(r"level=(error|warn|info)", log))
         seen["log"] = set(re.findall(r"started: node \w+, (.*)\"|(gossip keys .*)\"", log))
@@ -337,6 +293,9 @@ def serve(place, name, value):
 
 
 # --- the command line -------------------------------------------------------------------------------------------------
+
+JOURNAL_ALONE = (SAMPLES / "journal-1/map.journal").read_bytes()
+MIRROR_ONCE = ["mirror", "--prefix", "tree/", f"{FILES}/mirror-of-tree", "--once"]
 
 # In this order, on one sidecar. Bytes at the end are standard input.
 COMMANDS = [
@@ -376,109 +335,99 @@ COMMANDS = [
     ["fetch", "a"],
     ["get", "a", "--no-such-option"],
     ["get", "a", "-x"],
+    ["put", "dir/a key", "-h"],
+    ["put", "dir/b", "1"],
+    ["ls", "dir/", "-0"],
+    ["list", "dir/", "--null"],
+    ["get", "--encoded", "dir%2Fa%20key"],
+    ["get", "dir/b", "--wait"],
+    ["get", "none", "--wait", "10ms"],
+    ["watch", "dir/b", "--until", "1"],
+    ["watch", "dir/b", "--until", "2", "--wait", "10ms"],
+    ["export", "dir/"],
+    ["import", b""],
+    ["import", "--expect-keys", b""],
+    ["import", "--expect-keys", b'{"key":"f","value":"6","ttl":"3600000ms"}\n{"key":"g","value":"7","default":true}\n'],
+    ["import", '{"key":"h","value":"é"}\r\n'.encode("utf-16")],
+    ["import", b'{"key":"i","value":"8"}\nmalformed\n'],
+    ["import", b'{"key":"%s","value":"too long a key"}\n{"key":"j","value":"9"}\n' % (b"k" * 2000)],
+    ["get", "g", "h", "i", "j"],
+    ["del", "--encoded", "dir%2Fa%20key"],
+    ["del", "--prefix", "dir/"],
+    ["del", "--prefix", "none"],
+    ["del", "b", "--all"],
+    ["ls", "dir/"],
+    ["del", "--all"],
+    ["ls"],
+    ["put", "b", "for watch to print"],
+    ["check"],
+    ["check", "a"],
+    ["import", b'[{"key":"in/array","value":"1"},\n {"key":"in/number","value":2.50}]'],
+    ["import", b'{\n  "in/object": "3",\n  "in/list": [4]\n}\n'],
+    ["import", "--from", "object", b'{"key":"in/not-a-record","value":"5"}'],
+    ["import", b'{"apiVersion":"v1","kind":"ConfigMap","data":{"in/config":"6"},"binaryData":{"in/bytes":"/w=="}}'],
+    ["import", "--from", "consul", b'[{"key":"in/consul","flags":0,"value":"Nw=="}]'],
+    ["import", "--from", "etcd", b'{"header":{"revision":2},"kvs":[{"key":"aW4vZXRjZA==","create_revision":2,"value":"OA=="}]}'],
+    ["import", "--from", "zookeeper", b"{}"],
+    ["import", b'{"key":"in/ambiguous","value":"9","ttl":30}\n'],
+    ["import", (SAMPLES / "snapshot-1").read_bytes()],
+    ["export"],
+    ["import", (SAMPLES / "journal-1/map").read_bytes() + (SAMPLES / "journal-1/map.journal").read_bytes()],
+    ["export"],
+    ["put", "once/a", "1", "--if-absent"],
+    ["put", "once/a", "2", "--if-absent"],
+    ["put", "once/a", "2", "--if-absent", "--if-match", "*"],
+    ["put", "once/b", "3", "--replicas", "ready"],
+    ["import", "--prefix", "once/", b'{"key":"c","value":"4"}\n'],
+    ["del", "--prefix", "once/", "--dry-run"],
+    ["del", "once/a", "none", "--dry-run"],
+    ["export", "once/", "--no-defaults"],
+    ["import", "--prefix", "salvaged/", JOURNAL_ALONE],
+    ["import", "--prefix", "salvaged/", "--salvage", JOURNAL_ALONE],
+    ["export", "salvaged/"],
+    ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "10ms", "--exec", f"cat {FILES}/mirror/*"],
+    ["mirror", "once/", f"{FILES}/mirror", "--once", "--exec", "false"],
+    ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "soon"],
+    ["mirror", "once/"],
+    ["import", file("tree.json", json.dumps({"tree/a/1": "one", "tree/a/2": "two\nlines", "tree/b:c": "3", "tree/gone": "4"}))],
+    ["import", "-", b'{"key":"tree/d e","value":"5"}\n'],
+    ["import", "/no/such/file"],
+    ["del", "tree/gone"],
+    ["get", "tree/gone"],
+    ["get", "tree/b:c", "tree/gone", "tree/a/2", "tree/b:c"],
+    ["get", "tree/a/1", "tree/a/2", "--json"],
+    ["ls", "tree/", "--separator", "/"],
+    ["ls", "tree/", "--separator", "/", "--values"],
+    ["ls", "--prefix", "tree/", "--separator", ":", "--json"],
+    ["ls", "--separator", ""],
+    ["ls", "--encoded", "tree/d%20"],
+    ["export", "--prefix", "tree/", "--json"],
+    ["du", "tree/"],
+    ["du", "--prefix", "tree/", "--separator", ":"],
+    ["du", "tree/", "--json"],
+    ["du", "--encoded", "tree/d%20"],
+    ["du", "none/"],
+    ["peers", "--json"],
+    ["check", "--json"],
+    [*MIRROR_ONCE, "--check", 'cat "$STAGED/a/1"', "--time-limit", "1m"],
+    [*MIRROR_ONCE, "--plain-files", "--file-mode", "0640", "--exec", f"stat --format=%A {FILES}/mirror-of-tree/a/1"],
+    [*MIRROR_ONCE, "--exec", "exec sleep 60", "--time-limit", "100ms"],
+    [*MIRROR_ONCE, "--exec", "true", "--retry"],
+    [*MIRROR_ONCE, "--file-mode", "rw"],
+    [*MIRROR_ONCE, "--reload-url", "ftp://localhost/"],
+    [*MIRROR_ONCE, "--reload-process", "no-such-process", "--reload-signal", "USR1"],
+    [*MIRROR_ONCE, "--reload-signal", "USR1"],
+    ["import", "--from", "consul", b'[{"key":"in/without-flags","value":"Nw=="}]'],
+    ["get", "in/without-flags"],
+    ["del", "none", "--replicas", "1", "--wait", "10ms"],
+    ["export", "tree/", "--output", f"{FILES}/export"],
+    ["export", "--output", "/no/such/folder/export"],
+    ["import", "--dry-run", f"{FILES}/export"],
+    ["import", "--dry-run", b'{"key":"dry/a","value":"1"}\nmalformed\n'],
+    ["import", "--prefix", "copy/", f"{FILES}/export"],
+    ["export", "copy/"],
+    ["ls", "dry/"],
 ]
-if RELEASE >= (0, 2, 0):
-    COMMANDS += [
-        ["put", "dir/a key", "-h"],
-        ["put", "dir/b", "1"],
-        ["ls", "dir/", "-0"],
-        ["list", "dir/", "--null"],
-        ["get", "--encoded", "dir%2Fa%20key"],
-        ["get", "dir/b", "--wait"],
-        ["get", "none", "--wait", "10ms"],
-        ["watch", "dir/b", "--until", "1"],
-        ["watch", "dir/b", "--until", "2", "--wait", "10ms"],
-        ["export", "dir/"],
-        ["import", b""],
-        ["import", "--expect-keys", b""],
-        ["import", "--expect-keys", b'{"key":"f","value":"6","ttl":"3600000ms"}\n{"key":"g","value":"7","default":true}\n'],
-        ["import", '{"key":"h","value":"é"}\r\n'.encode("utf-16")],
-        ["import", b'{"key":"i","value":"8"}\nmalformed\n'],
-        ["import", b'{"key":"%s","value":"too long a key"}\n{"key":"j","value":"9"}\n' % (b"k" * 2000)],
-        ["get", "g", "h", "i", "j"],
-        ["del", "--encoded", "dir%2Fa%20key"],
-        ["del", "--prefix", "dir/"],
-        ["del", "--prefix", "none"],
-        ["del", "b", "--all"],
-        ["ls", "dir/"],
-        ["del", "--all"],
-        ["ls"],
-        ["put", "b", "for watch to print"],
-    ]
-if RELEASE >= (0, 3, 0):
-    COMMANDS += [
-        ["check"],
-        ["check", "a"],
-        ["import", b'[{"key":"in/array","value":"1"},\n {"key":"in/number","value":2.50}]'],
-        ["import", b'{\n  "in/object": "3",\n  "in/list": [4]\n}\n'],
-        ["import", "--from", "object", b'{"key":"in/not-a-record","value":"5"}'],
-        ["import", b'{"apiVersion":"v1","kind":"ConfigMap","data":{"in/config":"6"},"binaryData":{"in/bytes":"/w=="}}'],
-        ["import", "--from", "consul", b'[{"key":"in/consul","flags":0,"value":"Nw=="}]'],
-        ["import", "--from", "etcd", b'{"header":{"revision":2},"kvs":[{"key":"aW4vZXRjZA==","create_revision":2,"value":"OA=="}]}'],
-        ["import", "--from", "zookeeper", b"{}"],
-        ["import", b'{"key":"in/ambiguous","value":"9","ttl":30}\n'],
-        ["import", (SAMPLES / "snapshot-1").read_bytes()],
-        ["export"],
-        ["import", (SAMPLES / "journal-1/map").read_bytes() + (SAMPLES / "journal-1/map.journal").read_bytes()],
-        ["export"],
-    ]
-if RELEASE >= (0, 4, 0):
-    JOURNAL_ALONE = (SAMPLES / "journal-1/map.journal").read_bytes()
-    COMMANDS += [
-        ["put", "once/a", "1", "--if-absent"],
-        ["put", "once/a", "2", "--if-absent"],
-        ["put", "once/a", "2", "--if-absent", "--if-match", "*"],
-        ["put", "once/b", "3", "--replicas", "ready"],
-        ["import", "--prefix", "once/", b'{"key":"c","value":"4"}\n'],
-        ["del", "--prefix", "once/", "--dry-run"],
-        ["del", "once/a", "none", "--dry-run"],
-        ["export", "once/", "--no-defaults"],
-        ["import", "--prefix", "salvaged/", JOURNAL_ALONE],
-        ["import", "--prefix", "salvaged/", "--salvage", JOURNAL_ALONE],
-        ["export", "salvaged/"],
-        ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "10ms", "--exec", f"cat {FILES}/mirror/*"],
-        ["mirror", "once/", f"{FILES}/mirror", "--once", "--exec", "false"],
-        ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "soon"],
-        ["mirror", "once/"],
-    ]
-if RELEASE >= (0, 5, 0):
-    MIRROR_ONCE = ["mirror", "--prefix", "tree/", f"{FILES}/mirror-of-tree", "--once"]
-    COMMANDS += [
-        ["import", file("tree.json", json.dumps({"tree/a/1": "one", "tree/a/2": "two\nlines", "tree/b:c": "3", "tree/gone": "4"}))],
-        ["import", "-", b'{"key":"tree/d e","value":"5"}\n'],
-        ["import", "/no/such/file"],
-        ["del", "tree/gone"],
-        ["get", "tree/gone"],
-        ["get", "tree/b:c", "tree/gone", "tree/a/2", "tree/b:c"],
-        ["get", "tree/a/1", "tree/a/2", "--json"],
-        ["ls", "tree/", "--separator", "/"],
-        ["ls", "tree/", "--separator", "/", "--values"],
-        ["ls", "--prefix", "tree/", "--separator", ":", "--json"],
-        ["ls", "--separator", ""],
-        ["ls", "--encoded", "tree/d%20"],
-        ["export", "--prefix", "tree/", "--json"],
-        ["du", "tree/"],
-        ["du", "--prefix", "tree/", "--separator", ":"],
-        ["du", "tree/", "--json"],
-        ["du", "--encoded", "tree/d%20"],
-        ["du", "none/"],
-        ["peers", "--json"],
-        ["check", "--json"],
-        [*MIRROR_ONCE, "--check", 'cat "$STAGED/a/1"', "--time-limit", "1m"],
-        [*MIRROR_ONCE, "--plain-files", "--file-mode", "0640", "--exec", f"stat --format=%A {FILES}/mirror-of-tree/a/1", "--retry"],
-        [*MIRROR_ONCE, "--exec", "exec sleep 60", "--time-limit", "100ms"],
-        [*MIRROR_ONCE, "--retry"],
-        [*MIRROR_ONCE, "--file-mode", "rw"],
-        [*MIRROR_ONCE, "--reload-url", "ftp://localhost/"],
-        [*MIRROR_ONCE, "--reload-process", "no-such-process", "--reload-signal", "USR1"],
-        [*MIRROR_ONCE, "--reload-signal", "USR1"],
-    ]
-if RELEASE >= (0, 6, 0):
-    COMMANDS += [
-        ["import", "--from", "consul", b'[{"key":"in/without-flags","value":"Nw=="}]'],
-        ["get", "in/without-flags"],
-        ["del", "none", "--replicas", "1", "--wait", "10ms"],
-    ]
 
 
 def command_line(binary, place, on_socket=False):
@@ -496,10 +445,6 @@ def command_line(binary, place, on_socket=False):
             words = [word for word in command if isinstance(word, str)]
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
-            # Corrected since 0.3.0: a default that becomes an ordinary value is named.
-            err = re.sub(rb'.*"g" was a default.*\n|; 1 key had only a default.*', b"", err)
-            err = re.sub(rb"gossip-sidecar: (imported|deleted) \d+ keys?\n", b"", err)  # a count is no complaint
-            err = re.sub(rb"gossip-sidecar: the map began empty .*\n", b"", err)  # nor is this note of `check`
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
             # The tombstones that `du` counts are those of the whole map, of which some expire.
             out = re.sub(rb' +\d+ +\d+(?=  deleted keys)|(?<="deleted":)\{"keys":\d+,"bytes":\d+\}', b"X", out)
@@ -519,7 +464,7 @@ JSON = {"Content-Type": "application/json"}
 FLAGS = "/ofrep/v1/evaluate/flags"
 FLAG_VALUES = {"on": "on", "off": "off", "integer": "7", "float": "1.0", "text": "blue", "object": '{"a":1}', "null": "null"}
 
-# Those that came with 0.3.0. In this order, on one sidecar.
+# In this order, on one sidecar.
 ROUTES = [
     ("POST", "/map", json.dumps({f"flags/{name}": value for name, value in FLAG_VALUES.items()}), JSON),
     ("POST", "/map", '{"flags/bytes": {"base64": "/w=="}, "json/number": 1.50, "json/list": [1, true]}', JSON),
@@ -581,7 +526,7 @@ def routes(binary, place):
 
 
 def pod_names_and_defaults(binary, place):
-    """What came with 0.4.0 and shows only on a sidecar that has a name and a default."""
+    """What shows only on a sidecar that has a name and a default."""
     settings = {"CLIENT_PORT": "8081", "MY_POD_NAME": "pod-1", "DEFAULTS_DIR": DEFAULTS}
 
     with Sidecar(binary, place, settings) as sidecar:
@@ -605,7 +550,7 @@ def pod_names_and_defaults(binary, place):
 
 
 def folders_and_deletions(binary, place):
-    """The responses that came with 0.5.0."""
+    """Listings by folder, and what is told of a deleted key."""
     with Sidecar(binary, place, {"CLIENT_PORT": "8081", "MY_POD_NAME": "pod-1"}) as sidecar:
         sidecar.wait_until_ready()
         for key in ["shop/a/1", "shop/a/2", "shop/b", "shop/gone"]:
@@ -635,13 +580,14 @@ def folders_and_deletions(binary, place):
 
 
 def headers_of_state(binary, place):
-    """The headers that came with 0.6.0, where they apply and where they do not. The text of `Room` is for people, and may change."""
+    """The headers of state, where they apply and where they do not. The text of `Room` is for people, and may change."""
     settings = {"CLIENT_PORT": "8081", "MAX_STORE_BYTES": "16384", "DRAIN_TIMEOUT": "0s"}
     seen = {}
 
     with Sidecar(binary, place, settings) as sidecar:
         sidecar.wait_until_ready()
         seen["Has-Map with the map"] = sidecar.header("/problems", "Has-Map")
+        seen["Started-Empty"] = re.sub(r"\d+", "N", sidecar.header("/problems", "Started-Empty") or "")
 
         sidecar.request("PUT", "/map/deleted", b"value")
         sidecar.request("DELETE", "/map/deleted")
@@ -655,13 +601,13 @@ def headers_of_state(binary, place):
         sidecar.wait_until_ready()
         seen["Has-Map without the map"] = sidecar.header("/problems", "Has-Map")
 
-    has_each = seen["Tombstone"][0] and all(seen["Room when nearly full"]) and seen["Has-Map without the map"]
+    has_each = seen["Tombstone"][0] and all(seen["Room when nearly full"]) and seen["Has-Map without the map"] and seen["Started-Empty"]
     check(has_each, f"{Path(binary).name} sends each header", seen)
     return seen
 
 
 def text_on_request(binary, place):
-    """The routes on which `Accept: text/plain` gives UTF-8 text since 0.9.0. The words of a refusal may change."""
+    """The routes on which `Accept: text/plain` gives UTF-8 text. The words of a refusal may change."""
     values = {"text/name": "Zoë", "text/lines": "9,99 €\n100 %", "bytes/one": b"\xff"}
     targets = ["/map/text/name", "/map?k=text/name", "/map?k=text/name&k=text/lines", "/map?prefix=text/", "/map?prefix=text/&limit=1"]
     targets += ["/map/bytes/one", "/map?k=text/name&k=bytes/one", "/map?prefix=bytes/"]
@@ -727,14 +673,32 @@ def development(binary, place):
     return seen | {"exit code": dev.returncode}
 
 
+def minimal_program(binary, place):
+    """What the minimal program answers with the settings that it honours, and how `health` ends."""
+    settings = {"PEER_PORT": "46747", "MY_POD_IP": f"{NET}.{place}", "CLUSTER": "shop", "DNS_CACHE_TIME": "30s", "LOG_LEVEL": "warn"}
+    settings |= {"MAX_KEY_BYTES": "512", "MAX_VALUE_BYTES": "64KiB", "MAX_STORE_BYTES": "4MiB", "SYNC_INTERVAL": "1s"}
+    settings |= {"TOMBSTONE_TTL": "1h", "READY_TIMEOUT": "0s", "DRAIN_TIMEOUT": "0s", "METRICS_BIND": f"{NET}.{place}:9464"}
+    seen = {}
+
+    with Sidecar(binary, place, settings) as node:
+        node.wait_until_ready()
+        for number, request in enumerate([("PUT", "/map?k=a%20b", b"v"), ("GET", "/map?k=a%20b"), ("GET", "/map/a%20b"), *REQUESTS]):
+            status, body = node.request(*request)
+            seen[f"{number} {request[:2]}"[:40]] = (status, body if status == 200 else None)
+
+        seen["probes"] = [node.status("GET", path, port=9464) for path in ["/healthz", "/readyz"]]
+        seen["health"] = [run(binary, arguments, node.settings)[0] for arguments in [["health"], ["health", "--ready"]]]
+        return seen | {"exit code": node.stop()[0]}
+
+
 # --- all of it --------------------------------------------------------------------------------------------------------
 
 compare("--help lists every command, option and setting", set(words_of_help(OLD)), set(words_of_help(NEW)))
 compare("a changed line is noticed, and an addition is not", ["c d"], lost_lines(["a b", "c d"], ["new", "a x b", "d c"]))
 new_texts = texts(NEW)
 for name, lines in texts(OLD).items():
-    lost = lost_lines(lines, new_texts[name]) if lines else "it is empty"
-    check(not lost, f"{name} has the same text, apart from additions", lost)
+    check(lines, f"{name} has a text")
+    compare(f"{name} has the same text, apart from additions", set(lost_lines(lines, new_texts[name])), set())
 settings = [word for word in words_of_help(OLD) if word.isupper()]
 check(settings and set(settings) == FORMS.keys(), "each setting is tried", f"not the same: {settings}")
 
@@ -752,18 +716,13 @@ with ThreadPoolExecutor(4) as pool:
             pool.shutdown(cancel_futures=True)
         job.result()
 compare("the commands do the same", command_line(OLD, 250), command_line(NEW, 250))
-if RELEASE >= (0, 2, 0):
-    compare("the commands do the same on a socket", command_line(OLD, 250, on_socket=True), command_line(NEW, 250, on_socket=True))
-if RELEASE >= (0, 3, 0):
-    compare("the routes answer the same", routes(OLD, 251), routes(NEW, 251))
-if RELEASE >= (0, 4, 0):
-    compare("pod names and defaults show the same", pod_names_and_defaults(OLD, 252), pod_names_and_defaults(NEW, 252))
-if RELEASE >= (0, 5, 0):
-    compare("folders and deletions show the same", folders_and_deletions(OLD, 253), folders_and_deletions(NEW, 253))
-    compare("changes are logged the same", logged_changes(OLD, 253), logged_changes(NEW, 253))
-    compare("dev does the same", development(OLD, 254), development(NEW, 254))
-if RELEASE >= (0, 6, 0):
-    compare("the headers say the same", headers_of_state(OLD, 253), headers_of_state(NEW, 253))
-if RELEASE >= (0, 9, 0):
-    compare("text is served the same", text_on_request(OLD, 253), text_on_request(NEW, 253))
+compare("the commands do the same on a socket", command_line(OLD, 250, on_socket=True), command_line(NEW, 250, on_socket=True))
+compare("the routes answer the same", routes(OLD, 251), routes(NEW, 251))
+compare("pod names and defaults show the same", pod_names_and_defaults(OLD, 252), pod_names_and_defaults(NEW, 252))
+compare("folders and deletions show the same", folders_and_deletions(OLD, 253), folders_and_deletions(NEW, 253))
+compare("changes are logged the same", logged_changes(OLD, 253), logged_changes(NEW, 253))
+compare("dev does the same", development(OLD, 254), development(NEW, 254))
+compare("the headers say the same", headers_of_state(OLD, 253), headers_of_state(NEW, 253))
+compare("text is served the same", text_on_request(OLD, 253), text_on_request(NEW, 253))
+compare("the minimal program does the same", minimal_program(OLD_MINIMAL, 254), minimal_program(NEW_MINIMAL, 254))
 finish("same")

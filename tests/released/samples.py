@@ -8,8 +8,10 @@ Usage: tests/released/samples.py VERSION NEW-BINARY         The last line is the
 import contextlib
 import json
 import os
+import re
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 from urllib.parse import quote
 
@@ -214,6 +216,38 @@ def check_change_log(folder, log_format):
         check_values(f"{log_format} log: rewind.sh finds the old values", node, VALUES)
 
 
+def back_up(node, folder):
+    """One run of deploy/backup: the export, and the script that names the file and removes old ones."""
+    script = re.search(r"^ *- \|\n(.*?)^ *volumeMounts:", (ROOT / "deploy/backup/backup.yaml").read_text(), re.DOTALL | re.MULTILINE)[1]
+    settings = {"PATH": os.environ["PATH"], "POD": "pod", "KEEP": "14", "UPLOAD": ""}
+
+    command(node, "export", "--no-defaults", "--output", folder / ".new-pod")
+    subprocess.run(["sh", "-ec", textwrap.dedent(script)], cwd=folder, env=settings, check=True, stdout=subprocess.DEVNULL)
+
+
+def write_backups(folder):
+    with ready_node() as node:
+        for changes in [VALUES, CHANGES]:
+            apply(node, changes)
+            back_up(node, folder)
+
+
+def check_backups(folder):
+    stored = {file: file.read_bytes() for file in sorted(folder.iterdir())}
+
+    for file, values in zip(stored, [VALUES, VALUES | CHANGES], strict=True):
+        with ready_node() as node:
+            command(node, "import", file)
+            check_values(f"backups: {file.name} is restored whole", node, dict.fromkeys(CHANGES) | values)
+
+    with ready_node() as node:
+        apply(node, VALUES)
+        back_up(node, folder)
+
+    compare("backups: the next run continues the numbers", [1, 2, 3], sorted(int(it.name.partition("_")[0]) for it in folder.iterdir()))
+    compare("backups: and keeps the stored files", stored, {file: file.read_bytes() for file in folder.iterdir()})
+
+
 # The folder in a sample, the first release that has it, its two functions, and their further arguments.
 KINDS = [
     ("export", (0, 1, 0), write_export, check_export),
@@ -226,6 +260,7 @@ KINDS = [
     ("plain-mirror", (0, 5, 0), write_mirror, check_mirror, "--plain-files"),
     ("json-log", (0, 8, 0), write_change_log, check_change_log, "json"),
     ("logfmt-log", (0, 8, 0), write_change_log, check_change_log, "logfmt"),
+    ("backups", (0, 10, 0), write_backups, check_backups),
 ]
 
 

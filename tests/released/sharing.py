@@ -10,7 +10,7 @@ from pathlib import Path
 from harness.report import eventually, suite
 from harness.sidecar import NET, frozen
 from pair import TURNS
-from sidecar import FILES, Sidecar, compare, version_of
+from sidecar import FILES, Sidecar, compare
 
 
 def start(stack, binary, place, volume):
@@ -43,7 +43,7 @@ def check_roll_out(name, first, second):
         eventually(f"{name}: a write is saved {what}", lambda: is_saved(volume, keys[-1]))
 
     def has_healed(holder):
-        # The releases look at other files only when they save.
+        # A pod may look at other files only when it saves.
         holder.request("PUT", "/map/tick", b"")
         return not list(volume.glob("*aside*"))
 
@@ -52,12 +52,9 @@ def check_roll_out(name, first, second):
         other = start(stack, second, 2, volume)
         write(other, "by the holder of the lock")
 
-        # Before 0.4.0, a pod without the lock never saved.
-        if version_of(second) >= (0, 4, 0):
-            with frozen(holder.process):
-                write(other, "while the holder hangs")
-        if version_of(first) >= (0, 4, 0):
-            eventually(f"{name}: one pair of files is left", lambda: has_healed(holder))
+        with frozen(holder.process):
+            write(other, "while the holder hangs")
+        eventually(f"{name}: one pair of files is left", lambda: has_healed(holder))
 
         holder.stop()
         write(other, "by the next holder")

@@ -23,11 +23,13 @@ def forward(source, target, recording):
 
 
 class Tap:
-    """Passes connections on to a node. `recordings` has what that node has said on each."""
+    """Passes connections on to a node. `recordings` has what that node has said on each, and `calls` what its caller has."""
 
     def __init__(self, place, node):
         self.ip = f"{NET}.{place}"
         self.recordings = []
+        self.calls = []
+        self.connections = []
         in_background(self.serve, socket.create_server((self.ip, PEER_PORT)), node.ip)
 
     def serve(self, listener, node_ip):
@@ -37,9 +39,17 @@ class Tap:
             # From the caller's address, since a node may call back whoever has called it.
             with contextlib.suppress(ConnectionRefusedError):
                 called = socket.create_connection((node_ip, PEER_PORT), source_address=(caller_ip, 0))
+                self.connections += [caller, called]
+                self.calls.append(bytearray())
                 self.recordings.append(bytearray())
-                in_background(forward, caller, called, bytearray())
+                in_background(forward, caller, called, self.calls[-1])
                 in_background(forward, called, caller, self.recordings[-1])
+
+    def hang_up(self):
+        """Ends the present connections, so that the caller has to open a new one."""
+        for connection in list(self.connections):
+            with contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
 
     def find(self, pattern):
         """The first match within one connection."""

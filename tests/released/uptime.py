@@ -1,5 +1,5 @@
-"""A node that is called says `?uptime` and for how many milliseconds it has run. Version 0.4.0 decides by that line whether its map
-may lack keys. A released and a new node call each other through a tap, which records what the called one says.
+"""A node that is called says `?uptime` and for how many milliseconds it has run. A released and a new node call each other through
+a tap, which records what the called one says.
 
 Usage: tests/released/uptime.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "uptime: N passed, N failed".
 """

@@ -1,4 +1,4 @@
-"""The expiry watermarks that came with 0.6.0. A watermark is the latest expiry that has removed a value, and a node that loses it could
+"""An expiry watermark is the latest expiry that has removed a value, and a node that loses it could
 take a live key for a deleted one. This test follows a watermark from one binary over the wire to the other, and through its
 journal back to the first. deletions.py tests what the binaries prove with watermarks.
 
@@ -27,7 +27,6 @@ def let_a_value_expire(name, node):
 
 
 def watermark_told(name, tap):
-    """A called node tells its watermarks only to a caller whose `keeps 0` it has understood."""
     line = rb"^\?marks (\d+)\n"
     eventually(name, lambda: tap.find(line))
 

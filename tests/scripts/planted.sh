@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Proof that ./test.sh faults, history and released can fail: breaks one promise of the sidecar at a time, in a copy of the
-# project, and demands that the history of real processes under random faults, or the comparison with the released versions,
+# project, and demands that the history of real processes under random faults, or the comparison with the last release,
 # shows just that. Each run ends as soon as it has.
 #
 #   tests/scripts/planted.sh [PATTERN]      all broken promises, or those whose name matches the regular expression
@@ -34,7 +34,7 @@ absent() { rule "$1" "${@:3}" "$2" "$history absences"; }
 # scenario SCENARIO NAME FINDING FILE OLD NEW: the same, for one scenario of the fault suite.
 scenario() { rule "$2" "${@:4}" "$3" "faults --seed 1 $1"; }
 
-# changed NAME PART FINDING FILE OLD NEW: what users of a released version rely on, the part of tests/released/run.sh that must
+# changed NAME PART FINDING FILE OLD NEW: what users of the last release rely on, the part of tests/released/run.sh that must
 # fail then, and what it must say.
 changed() { rule "$1" "${@:4}" "^(not ok -|harness.wait.Expired:) .*$3" "released ${2@Q}"; }
 
@@ -79,17 +79,17 @@ changed "a command has another exit code" settings "exit code: 3 instead of 1" s
     'Self::Failed => 1,' 'Self::Failed => 3,'
 changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
-changed "nodes begin with a line that the released version refuses" 'one cluster' 'has refused nobody' src/peer/connection_pool.rs \
+changed "nodes begin with a line that the released version refuses" 'roll: plain' 'has refused nobody' src/peer/connection_pool.rs \
     'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
-changed "an export has no ttl" '0.2.0 exports' 'has ttl and default' src/cli/commands/scan.rs \
+changed "an export has no ttl" exports 'has ttl and default' src/cli/commands/scan.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'
-changed "the health port has another path for readiness" '0.2.0 manifests' 'readinessProbe passes' src/http/reports.rs \
+changed "the health port has another path for readiness" manifests 'readinessProbe passes' src/http/reports.rs \
     '"HEAD", "/readyz")' '"HEAD", "/ready")'
 changed "snapshots begin with another line" snapshots 'its file is accepted' src/core/disk/snapshot.rs \
     '= "gossip-sidecar snapshot 1"' '= "gossip-sidecar snapshot 2"'
 changed "journals begin with another line" journal 'the journal overrides the snapshot' src/core/disk/journal.rs \
     '"gossip-sidecar journal 1 "' '"gossip-sidecar journal 2 "'
-changed "an offer to push is not understood" '0.3.0 push' 'travels by push' src/core/wire/extension.rs \
+changed "an offer to push is not understood" push 'travels by push' src/core/wire/extension.rs \
     '"?news" => (words' '"?tidings" => (words'
 changed "the uptime is told in seconds" uptime 'uptime in milliseconds' src/core/wire/extension.rs \
     '"?uptime {ms}"' '"?uptime {}", ms / 1000'
@@ -97,9 +97,9 @@ changed "the marker of unready files has another name" 'marker files' 'removes t
     '= ".unready"' '= ".early"'
 changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \
     '= ".damage"' '= ".harm"'
-changed "the mirror's trees have another name" '0.4.0 mirror' 'continues the folder' src/cli/commands/mirror/generations.rs \
+changed "the mirror's trees have another name" mirror 'continues the folder' src/cli/commands/mirror/generations.rs \
     '= "..mirror-"' '= "..tree-"'
-changed "a flag has another reason" '0.3.0 settings' 'the routes answer the same' src/api/flags.rs \
+changed "a flag has another reason" settings 'the routes answer the same' src/api/flags.rs \
     '\"reason\":\"STATIC\"' '\"reason\":\"CACHED\"'
 
 require_rules planted

@@ -15,7 +15,7 @@ from waits import until
 # A write that was acknowledged this long before a power cut is promised to survive it.
 SAFE_AGE_SECS = 2
 
-# An older pod could owe its file to the periodic snapshot.
+# A pod that has run for longer could owe its file to the periodic snapshot.
 SNAPSHOT_INTERVAL_SECS = 30
 
 # On a busy machine, a roll-out can outlast that interval.
