@@ -1,6 +1,6 @@
 """Every kind of operation that the sidecar offers, grouped by the scene in which it is measured.
 
-To measure something new, add a line to a scene. `since` is the first version that offers it.
+To measure something new, add a line to a scene.
 """
 
 import json
@@ -51,7 +51,6 @@ STATE_PATHS = ["/", "/metrics", "/stats", "/peers", "/healthz", "/readyz"]
 class Operation(NamedTuple):
     name: str
     workload: Workload
-    since: str = "0.1.0"
     # How long one run lasts. Short runs keep the versions close together in time, so that they see the same machine.
     seconds: float = 0.04
 
@@ -161,12 +160,12 @@ PUT_CONFIRMED = Operation("PUT replicas=2, 8 clients", crowding(8, overwrite(TWO
 PUT_AND_DELETE_LARGE = Operation("PUT and DELETE, 1 MB", writing_and_deleting(len(MEGABYTE)))
 DELETE = Operation("DELETE", deleting(1, lambda _, keys: Request("DELETE", f"/map/{keys[0]}", 204)))
 DELETE_PREFIX = Operation("DELETE by prefix, 10 keys", deleting(
-    10, lambda prefix, _: Request("DELETE", f"/map?prefix={prefix}")), since="0.2.0")
+    10, lambda prefix, _: Request("DELETE", f"/map?prefix={prefix}")))
 READ_PREFIX = Operation("GET by prefix, 10 keys", asking(lambda number: Request("GET", f"/map?prefix={prefix_of_ten(number)}")))
 LIST_PREFIX = Operation("list, 10 keys", asking(lambda number: Request("GET", f"/keys?prefix={prefix_of_ten(number)}")))
 LIST_PAGE = Operation("list, 1,000 keys", asking(Request("GET", "/keys")))
 EXPORT = Operation("export, 1,000 keys", commanding("export", key(0)[:-3], lines=1_000))
-ALL_FLAGS = Operation("all flags", asking(evaluate("")), since="0.3.0")
+ALL_FLAGS = Operation("all flags", asking(evaluate("")))
 STATUS_PAGE = Operation("status page", asking(Request("GET", "/")))
 METRICS = Operation("metrics", asking(Request("GET", "/metrics")))
 VISIBLE = Operation("write, until visible on another pod", polling("/map/polled/key", pod=1))
@@ -181,7 +180,7 @@ READS = Scene("reads", SMALL_MAP_KEYS, [
     Operation("GET, new connection", reconnecting(get)),
     Operation("GET, missing", asking(Request("GET", "/map/missing", 404))),
     Operation("GET, not modified", revalidating(get(0))),
-    Operation("GET, value as JSON", asking(Request("GET", "/map/json", 200, JSON)), since="0.2.0"),
+    Operation("GET, value as JSON", asking(Request("GET", "/map/json", 200, JSON))),
     Operation("GET ?k=", asking(lambda number: Request("GET", as_parameters([key(number)])))),
     Operation("GET ?k=, 10 keys", asking(lambda number: Request("GET", as_parameters(ten_keys(number))))),
     Operation("GET ?k=, 10 keys as JSON", asking(lambda number: Request("GET", as_parameters(ten_keys(number)), 200, JSON))),
@@ -197,14 +196,14 @@ READS = Scene("reads", SMALL_MAP_KEYS, [
     Operation("list, 1,000 keys as JSON", asking(Request("GET", "/keys", 200, JSON))),
     Operation("list, not modified", revalidating(Request("GET", "/keys?prefix=key-"))),
     EXPORT,
-    Operation("one flag", asking(evaluate("/0")), since="0.3.0"),
+    Operation("one flag", asking(evaluate("/0"))),
     ALL_FLAGS,
-    Operation("all flags, not modified", revalidating(evaluate("")), since="0.3.0"),
+    Operation("all flags, not modified", revalidating(evaluate(""))),
     STATUS_PAGE,
     METRICS,
     Operation("stats", asking(Request("GET", "/stats"))),
     Operation("peers", asking(Request("GET", "/peers"))),
-    Operation("problems, GET and HEAD", asking(Request("GET", "/problems"), Request("HEAD", "/problems")), since="0.3.0"),
+    Operation("problems, GET and HEAD", asking(Request("GET", "/problems"), Request("HEAD", "/problems"))),
     Operation("both probes", asking(Request("GET", "/healthz"), Request("GET", "/readyz"))),
     Operation("HEAD of each state", asking(*(Request("HEAD", path) for path in STATE_PATHS))),
     Operation("GET, 100 kB", reading(100_000)),
@@ -223,7 +222,7 @@ WRITES = Scene("writes", SMALL_MAP_KEYS, [
     Operation("PUT, renewing a ttl", asking(Request("PUT", "/map/alive?ttl=1h", WRITTEN, body=VALUE))),
     Operation("POST, form of 10 keys", asking(lambda number: form(ten_keys(number)))),
     Operation("POST, form of 1,000 keys", asking(form(map(key, range(1_000))))),
-    Operation("POST, JSON of 10 keys", asking(post_json), since="0.3.0"),
+    Operation("POST, JSON of 10 keys", asking(post_json)),
     Operation("import, 100 keys", commanding("import", lines=0, text=IMPORTED)),
     PUT_RESIZED,
     Operation("PUT, 100 kB", asking(Request("PUT", "/map/large", WRITTEN, body=MEGABYTE[:100_000]))),
@@ -263,8 +262,8 @@ ENCRYPTED = Scene("encrypted", SMALL_MAP_KEYS, [PUT, PUT_CONFIRMED, VISIBLE], {"
 
 # The versions save at different times by default. Here all save equally often, and several times in each run.
 SNAPSHOTS = Scene("snapshots", MEDIUM_MAP_KEYS, [
-    PUT._replace(since="0.2.0", seconds=0.3),
-    Operation("restart, until ready", joining, since="0.2.0"),
+    PUT._replace(seconds=0.3),
+    Operation("restart, until ready", joining),
 ], {"SNAPSHOT_FILE": "{folder}/snapshot-{pod}", "SNAPSHOT_INTERVAL": "100ms"})
 
 # The limit that the manifests set.

@@ -1,4 +1,4 @@
-"""Measures every operation with today's binary and with each released one in turn, and names what has become more costly.
+"""Measures every operation with today's binary and with that of the last release in turn, and names what has become more costly.
 
 operations.py lists what is measured, and ratios.py compares the results. wear.py does both for the bytes written to disk.
 
@@ -30,8 +30,6 @@ from pods import Pods
 from ratios import TODAY, Comparison, Cost, Round
 from systems import REPO, Processes
 
-# Earlier versions are printed, but do not count.
-FIRST_REFERENCE = "0.2.0"
 # The most rounds and seconds of each pass. The first has every operation, the others only those that are still in doubt.
 PASSES = [(5, 170), (8, 30), (8, 20)]
 SMOKE_PASSES = [(1, 60)]
@@ -41,14 +39,14 @@ SIDECAR_ERRORS = (WrongResponse, OSError, AssertionError, subprocess.SubprocessE
 
 
 def contenders(options: argparse.Namespace) -> dict[str, pathlib.Path]:
-    """The binaries by name, today's first. This may build, so it needs the network."""
+    """The two binaries by name, today's first. This may build, so it needs the network."""
     today = options.binaries["sidecar"]
     if options.smoke:
-        # That tries the comparison without waiting for old versions to compile.
+        # That tries the comparison without waiting for the release to compile.
         return {TODAY: today, "other": options.binaries.get("other", today)}
 
-    others = {"other": options.binaries["other"]} if options.against else releases.binaries()
-    binaries = {TODAY: today, **others}
+    name, other = ("other", options.binaries["other"]) if options.against else releases.last()
+    binaries = {TODAY: today, name: other}
     for binary in binaries.values():
         releases.require_static(binary)
     return binaries
@@ -62,14 +60,6 @@ def selected(pattern: str) -> dict[str, tuple[Scene, Operation]]:
 
 def selects_wear(pattern: str) -> bool:
     return bool(re.search(pattern, wear.NAME))
-
-
-def is_at_least(contender: str, version: str) -> bool:
-    """A contender that is not a released version is taken to be as new as today's."""
-    def numbers(text: str) -> list[int]:
-        return [int(part) for part in text.split(".")]
-
-    return not contender[0].isdigit() or numbers(contender) >= numbers(version)
 
 
 class Stage(contextlib.ExitStack):
@@ -104,43 +94,41 @@ class Benchmark:
     def __init__(self, options: argparse.Namespace) -> None:
         self.is_smoke: bool = options.smoke
         self.binaries: dict[str, pathlib.Path] = options.contenders
+        [self.other] = self.binaries.keys() - {TODAY}
         self.selection = selected(options.only)
-        self.comparisons = {name: Comparison(name) for name in self.selection}
+        self.comparisons = {name: Comparison(name, self.other) for name in self.selection}
         # The method and the path of each request that was measured.
         self.measured: set[tuple[str, str]] = set()
 
-        self.others = [name for name in self.binaries if name != TODAY]
-        self.references = [name for name in self.others if is_at_least(name, FIRST_REFERENCE)]
-
     def measure_all(self) -> None:
         first, *later = SMOKE_PASSES if self.is_smoke else PASSES
-        print(ratios.heading(self.others))
-        self.make_pass(list(self.comparisons), self.others, *first)
+        print(ratios.heading(self.other))
+        self.make_pass(list(self.comparisons), *first)
 
         for rounds, seconds in later:
-            suspects = [name for name, comparison in self.comparisons.items() if comparison.is_doubtful(self.references)]
+            suspects = [name for name, comparison in self.comparisons.items() if comparison.is_doubtful()]
             if suspects:
                 print("over the limit, so measured again on new pods; the figures include all rounds so far:")
-                self.make_pass(suspects, self.references, rounds, seconds)
+                self.make_pass(suspects, rounds, seconds)
 
-    def make_pass(self, names: list[str], others: list[str], rounds: int, seconds: float) -> None:
+    def make_pass(self, names: list[str], rounds: int, seconds: float) -> None:
         """Each operation gets an equal share of the time that is left, so a slow one has fewer rounds."""
         end = time.monotonic() + seconds
         with Stage(self.binaries, self.is_smoke) as stage:
             for index, name in enumerate(names):
                 share_s = (end - time.monotonic()) / (len(names) - index)
-                self.add_rounds(stage, name, others, rounds, share_s)
-                print(ratios.row(self.comparisons[name], self.others), flush=True)
+                self.add_rounds(stage, name, rounds, share_s)
+                print(ratios.row(self.comparisons[name]), flush=True)
 
                 # A sidecar that hangs would otherwise cost a timeout for each operation that is left.
                 if self.errors() and time.monotonic() > end:
                     print("out of time after a failure, so the remaining operations are left out")
                     return
 
-    def add_rounds(self, stage: Stage, name: str, others: list[str], rounds: int, seconds: float) -> None:
+    def add_rounds(self, stage: Stage, name: str, rounds: int, seconds: float) -> None:
         scene, operation = self.selection[name]
         comparison = self.comparisons[name]
-        order = [contender for contender in [TODAY, *others] if is_at_least(contender, operation.since)]
+        order = list(self.binaries)
         run_s = SMOKE_SECONDS if self.is_smoke else operation.seconds
 
         # The time for starting pods is not this operation's doing, so it does not count against its share.
@@ -160,7 +148,7 @@ class Benchmark:
                     return
 
             comparison.rounds.append(costs)
-            order = order[1:] + order[:1]
+            order.reverse()
             if spent_s >= seconds:
                 return
 
@@ -184,7 +172,7 @@ class Benchmark:
         return Cost(time=elapsed_s / count * 1e6, cpu=cpu_s / count * 1e6)
 
     def excesses(self) -> dict[str, list[str]]:
-        found = {name: comparison.excesses(self.references) for name, comparison in self.comparisons.items()}
+        found = {name: comparison.excesses() for name, comparison in self.comparisons.items()}
         return {name: excesses for name, excesses in found.items() if excesses}
 
     def errors(self) -> list[str]:
@@ -228,11 +216,10 @@ def regressions(options: argparse.Namespace) -> bool:
     with one_core():
         benchmark.measure_all()
     excesses = benchmark.excesses()
-    compared = sum(any(map(comparison.has, benchmark.references)) for comparison in benchmark.comparisons.values())
+    compared = sum(bool(comparison.rounds) for comparison in benchmark.comparisons.values())
 
     if selects_wear(options.only):
-        savers = {name: binary for name, binary in benchmark.binaries.items() if is_at_least(name, wear.FIRST_REFERENCE)}
-        if found := wear.compare(savers, options.smoke):
+        if found := wear.compare(benchmark.binaries, options.smoke):
             excesses[wear.NAME] = found
         compared += 1
     print(f"took {time.monotonic() - began:.0f} s\n")
@@ -245,7 +232,7 @@ def regressions(options: argparse.Namespace) -> bool:
     if options.smoke:
         return not faults
 
-    limit = f"more than {ratios.LIMIT} times as much as in the best of {', '.join(benchmark.references)}"
+    limit = f"more than {ratios.LIMIT} times as much as in {benchmark.other}"
     print(f"{len(excesses)} of {compared} compared operations cost {limit}")
     for name, found in excesses.items():
         print(f"  {name}: {'; '.join(found)}")

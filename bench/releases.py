@@ -1,4 +1,4 @@
-"""The released versions of the sidecar, as static release builds that are fit for comparing speed."""
+"""The last release of the sidecar, as a static build that is fit for comparing speed."""
 
 import os
 import pathlib
@@ -9,33 +9,23 @@ import tempfile
 
 from systems import REPO
 
-LIST = REPO / "tests/released/run.sh"
+NAMED_IN = REPO / "tests/released/run.sh"
 # Not target/released: the binaries that the tests keep there are barely optimised.
 CACHE = REPO / "target/released-static"
 
 
-def commits() -> dict[str, str]:
-    """The commit of each released version, oldest first."""
-    script = LIST.read_text()
-    versions = re.search(r"^versions=\((.+?)\)", script, re.MULTILINE | re.DOTALL)
-    commit_of = dict(re.findall(r"\[([\d.]+)\]=([0-9a-f]+)", script))
-    if not versions or set(versions[1].split()) != set(commit_of):
-        raise SystemExit(f"{LIST} must list the same versions twice, as in versions=(0.1.0) and commit=([0.1.0]=4e2a918)")
+def last() -> tuple[str, pathlib.Path]:
+    """The version and the binary of the last release. If the binary is missing, it is built, and kept for the next time."""
+    named = re.search(r"^version=(\S+)\ncommit=(\w+)$", NAMED_IN.read_text(), re.MULTILINE)
+    if not named:
+        raise SystemExit(f"{NAMED_IN} must name the release in a line version=VERSION, followed by a line commit=COMMIT")
+    version, commit = named.groups()
 
-    return {version: commit_of[version] for version in versions[1].split()}
-
-
-def binaries() -> dict[str, pathlib.Path]:
-    """The binary of each released version. One that is missing is built, and kept for the next time."""
-    folder = pathlib.Path(os.environ.get("RELEASED") or CACHE).resolve()
-
-    found = {}
-    for version, commit in commits().items():
-        found[version] = folder / f"gossip-sidecar-{commit}"
-        if not found[version].exists():
-            print(f"building {version} from {commit}", flush=True)
-            build(commit, found[version])
-    return found
+    binary = pathlib.Path(os.environ.get("RELEASED") or CACHE).resolve() / f"gossip-sidecar-{commit}"
+    if not binary.exists():
+        print(f"building {version} from {commit}", flush=True)
+        build(commit, binary)
+    return version, binary
 
 
 def build(commit: str, binary: pathlib.Path) -> None:

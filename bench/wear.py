@@ -1,6 +1,6 @@
-"""Compares the bytes that the versions write to disk, under a mix of lasting keys, expiring keys and deletions.
+"""Compares the bytes that two versions write to disk, under a mix of lasting keys, expiring keys and deletions.
 
-The bytes depend on the clock and not on the processor, so all versions run side by side, and get the same requests each second.
+The bytes depend on the clock and not on the processor, so both run side by side, and get the same requests each second.
 """
 
 import contextlib
@@ -14,8 +14,6 @@ from ratios import TODAY
 from systems import Processes
 from workloads import form
 
-# Earlier versions have no journal, and so do not save a change within a second.
-FIRST_REFERENCE = "0.3.0"
 NAME = "snapshots: bytes written to disk"
 SETTINGS = {"SNAPSHOT_FILE": "{folder}/snapshot-{pod}", "MAX_STORE_BYTES": "4MiB", "TOMBSTONE_TTL": "8s"}
 LASTING_KEYS = 10_000
@@ -64,9 +62,10 @@ def measure(binaries: dict[str, pathlib.Path], is_smoke: bool) -> dict[str, int]
 
 
 def compare(binaries: dict[str, pathlib.Path], is_smoke: bool) -> list[str]:
-    """Prints each version's bytes, and describes today's excess over the best of the others, if there is one."""
+    """Prints each version's bytes, and describes today's excess over the other's, if there is one."""
     written = measure(binaries, is_smoke)
     print(f"{NAME}: " + ", ".join(f"{name} {count / 1e6:.1f} MB" for name, count in written.items()))
 
-    ratio, best = max((written[TODAY] / count, name) for name, count in written.items() if name != TODAY)
-    return [f"{ratio:.2f} × the bytes of {best}"] if ratio > ratios.LIMIT else []
+    [other] = written.keys() - {TODAY}
+    ratio = written[TODAY] / written[other]
+    return [f"{ratio:.2f} × the bytes of {other}"] if ratio > ratios.LIMIT else []
