@@ -129,7 +129,7 @@ join_indented_entries | grep -aE "$messages" | TZ=UTC jq --null-input --raw-outp
         if has_old then [.old, .old_base64, .old_cut_from] == ($before | [.new, .new_base64, .new_cut_from])
         else $before | (has_new | not) or .new_ttl end;
 
-    # A pod that has no trace of the key logs no `previous`. Then only the values can show a gap.
+    # A pod without a trace of the key logs no `previous`, and stored logs of 0.5.0 have none. Then only the values can show a gap.
     def gap: .before as $before | .first
         | if .previous == null then select($before and (continues($before) | not)) | "a change between \($before.ts) and \(.ts) is missing"
         elif .previous == $before.version then empty

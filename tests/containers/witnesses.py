@@ -47,7 +47,7 @@ class Witnesses:
             self.failures.append(f"{what}: {found!r}")
 
     def probe(self):
-        """The probes of all released manifests."""
+        """The probes of the manifests."""
         while True:
             for arguments in [["health"], ["health", "--ready", "--client-port=80"]]:
                 done = self.pod.execute(*arguments)

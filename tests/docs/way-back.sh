@@ -49,7 +49,7 @@ refuses() {
 
 says() { grep -qF "$1" output; }
 flags() { sidecar 1 export flags/ | jq --compact-output 'if .ttl then .ttl = "some" else . end'; }
-as_of_0_5() { sed 's/ previous=[^ ]*//' "$@"; }
+without_previous() { sed 's/ previous=[^ ]*//' "$@"; }
 
 mkdir -p defaults/preset && printf on >defaults/preset/checkout
 export LOG_CHANGES=flags/,flags-end/,large/,preset/,gap/ DEFAULTS_DIR=$scratch/defaults
@@ -115,7 +115,7 @@ JSON that a collector has parsed and added to|.[] | (fromjson? | {jsonPayload: (
 other lines in JSON that quote a client|.[], ({time: "2100", severity: "INFO", message: "prefix \("ts=2100 level=warn msg=\"changes not logged\" dropped=1" | tojson)"} | tojson)
 JSON that is indented|.[] | fromjson? // .
 lines that only look like an indented object|"{", "  " + .[]
-a log of version 0.5.0|.[] | sub(" previous=\\S+"; "")
+a stored log without the field previous|.[] | sub(" previous=\\S+"; "")
 END
 refuses 'flags/*' 'strings in JSON' "a line whose fields a collector has taken apart is refused" \
     < <(echo '{"msg":"key written","key":"flags/shop","old":"older"}' | cat - changes.log)
@@ -254,7 +254,7 @@ for key in changed toggled deleted; do
     refuses gap/$key "gap for \"gap/$key\"" "also as the log's first line" < <(grep 'new="bad"' log-1)
 done
 for key in changed deleted; do
-    refuses gap/$key "gap for \"gap/$key\"" "in lines of 0.5.0 the values show that: $key" < <(as_of_0_5 log-1)
+    refuses gap/$key "gap for \"gap/$key\"" "in lines without previous, the values show that: $key" < <(without_previous log-1)
 done
 for key in renewed later earlier; do
     same "$(rewind gap/$key <log-1)" "{\"key\":\"gap/$key\",\"value\":\"on\"}" "a write without a line that hides nothing is no gap: $key"

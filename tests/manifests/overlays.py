@@ -50,7 +50,7 @@ NEIGHBOURS = """
   subjects: [{kind: ServiceAccount, name: default}, {kind: ServiceAccount, name: reader}]
 """
 
-# Users have copied this patch from the manuals up to 0.7.0.
+# A user's patch that sets the names in DNS from the component's own variables.
 DOMAIN_PATCH = yaml.safe_load("""
 target: {labelSelector: gossip-sidecar/workload}
 patch: |
@@ -259,7 +259,6 @@ def test_the_ready_service_goes_with_patches():
         settings = settings_of(one(documents, kind))
         return [settings["SERVICE_DNS_NAME"], settings["READY_DNS_NAME"]]
 
-    # As version 0.3 documents it.
     rename = json_patch("Service", "replace", "/metadata/name", "other")
     rename["target"]["labelSelector"] = GROUP_LABEL
     by_position = json_patch("Deployment", "replace", "/spec/template/spec/initContainers/0/env/6/value", "other")
@@ -276,7 +275,7 @@ def test_the_ready_service_goes_with_patches():
 
         documents = render([workload(kind)], components, patches=[DOMAIN_PATCH], namePrefix="new-")
         expected = ["new-shop-gossip.prod.svc.edge.example.", "new-shop-ready.prod.svc.edge.example."]
-        same(f"the released patch for another domain applies to a {kind}", names(documents, kind), expected)
+        same(f"a patch for another domain applies to a {kind}", names(documents, kind), expected)
 
 
 def test_documented_patches_apply_to_every_kind():

@@ -353,7 +353,7 @@ for block in reversed(re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "doc
         Path(folder, "kustomization.yaml").write_text(pasted)
         group_of(kustomize(folder)[0], "the manual's patch of " + re.search(r"name: ([A-Z_]+)", block)[1])
 
-# Version 0.1 told users to add this setting in their overlays.
+# An overlay's own METRICS_BIND must not close the probes' port.
 with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
     container = {"name": "gossip-sidecar", "env": [{"name": "METRICS_BIND", "value": "0.0.0.0:9464"}]}
     patch = yaml.dump(before | {"spec": {"template": {"spec": {"initContainers": [container]}}}})
