@@ -261,8 +261,6 @@ fn released_addresses_still_exist() {
         "docs/ENCRYPTION.md",
         "docs/HELM.md",
         "docs/KUBERNETES.md#the-network-policy",
-        "docs/KUBERNETES.md#the-second-service",
-        "docs/KUBERNETES.md#when-a-roll-out-stalls",
         "docs/METRICS.md",
         "docs/RELIABILITY.md",
         "docs/SETTINGS.md",

@@ -79,8 +79,8 @@ changed "a command has another exit code" settings "exit code: 3 instead of 1" s
     'Self::Failed => 1,' 'Self::Failed => 3,'
 changed "a new key gets another status" smoke 'a new key: 201' src/api/map.rs \
     'Put::Created(version) => (201, version)' 'Put::Created(version) => (200, version)'
-changed "nodes begin with a line that the released version refuses" 'roll: plain' 'has refused nobody' src/peer/connection_pool.rs \
-    'version: *WIRE_VERSIONS.start()' 'version: *WIRE_VERSIONS.end()'
+changed "nodes begin with a line that the released version refuses" 'roll: plain' 'not ok' src/core/wire/message.rs \
+    'WIRE_VERSION: u64 = 2;' 'WIRE_VERSION: u64 = 3;'
 changed "an export has no ttl" exports 'has ttl and default' src/cli/commands/scan.rs \
     'text += ",\"ttl\":";' 'text += ",\"expires\":";'
 changed "the health port has another path for readiness" manifests 'readinessProbe passes' src/http/reports.rs \
