@@ -7,8 +7,8 @@
 # meanwhile. With a single node the map would be lost, so set maxSurge as ../example/daemonset does. This component adds no
 # PodDisruptionBudget, because a node drain does not evict the pods of DaemonSets.
 #
-# ../ready has no variant for DaemonSets. It would delay a pod by 15 minutes whenever the pod's node starts while disconnected, or
-# before the cluster's DNS is up.
+# ../ready has no variant for DaemonSets. It would keep a pod from starting for as long as the pod's node is disconnected, or the
+# cluster's DNS is down.
 #
 # ../component patches only Deployments, so this file turns the DaemonSet into a Deployment, and afterwards back again.
 apiVersion: kustomize.config.k8s.io/v1alpha1

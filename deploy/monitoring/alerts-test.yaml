@@ -38,6 +38,28 @@ tests:
     alert_rule_test:
       - {eval_time: 2m30s, alertname: GossipSidecarProblem, exp_alerts: []}
   - interval: 30s
+    name: GossipSidecarWaitingForMap fires, also just after the startup probe has restarted the sidecar
+    input_series:
+      - {series: 'gossip_sidecar_problem{namespace="eu", gossip_sidecar_group="shop", pod="a", name="held_back"}', values: '1x31 0 0 1x9'}
+    alert_rule_test:
+      - eval_time: 16m30s
+        alertname: GossipSidecarWaitingForMap
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: eu, gossip_sidecar_group: shop, pod: a, name: held_back}
+            exp_annotations:
+              summary: "eu/shop: a cannot start without the map"
+              description: >-
+                It waits for a serving pod that it cannot reach, or for DNS. Repair the network or DNS, or undo the rollout. To give the map
+                up on purpose, set READY_TIMEOUT=10s for one rollout.
+              runbook: docs/PROBLEMS.md, at "New pods stay in"
+      - {eval_time: 10m, alertname: GossipSidecarProblem, exp_alerts: []}
+  - interval: 30s
+    name: GossipSidecarWaitingForMap stays silent while Kubernetes notices that a node is dead
+    input_series:
+      - {series: 'gossip_sidecar_problem{pod="a", name="held_back"}', values: '0 1 1 1 0x20'}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: GossipSidecarWaitingForMap, exp_alerts: []}
+  - interval: 30s
     name: GossipSidecarAlone fires
     input_series:
       - {series: 'gossip_sidecar_peers{namespace="eu", gossip_sidecar_group="shop", pod="a"}', values: '0x10'}

@@ -32,8 +32,19 @@ groups:
           summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: the map began empty at {{ $value | humanizeTimestamp }}"
           description: The group had keys before. They are lost, or out of reach. The newest backup may be from after the loss.
           runbook: docs/PROBLEMS.md, at "All keys are gone"
+      # The startup probe restarts such a sidecar every 16 minutes. The range keeps the alert alive until the problem is back.
+      - alert: GossipSidecarWaitingForMap
+        expr: max_over_time(gossip_sidecar_problem{name="held_back"}[2m]) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.gossip_sidecar_group }}: {{ $labels.pod }} cannot start without the map"
+          description: >-
+            It waits for a serving pod that it cannot reach, or for DNS. Repair the network or DNS, or undo the rollout. To give the map
+            up on purpose, set READY_TIMEOUT=10s for one rollout.
+          runbook: docs/PROBLEMS.md, at "New pods stay in"
       - alert: GossipSidecarProblem
-        expr: gossip_sidecar_problem == 1
+        expr: gossip_sidecar_problem{name!="held_back"} == 1
         for: 2m
         labels: {severity: warning}
         annotations:

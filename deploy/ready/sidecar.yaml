@@ -12,8 +12,8 @@ spec:
     spec:
       initContainers:
         - name: gossip-sidecar
-          # The sidecar waits up to 15 minutes for the map, and the wait would start over if this probe restarted the sidecar. The
-          # other probes begin only after this one has succeeded.
+          # Behind frozen lists in DNS the sidecar waits for 15 minutes, and that wait would start over if this probe restarted the
+          # sidecar. The other probes begin only after this one has succeeded.
           startupProbe:
             periodSeconds: 1
             failureThreshold: 960

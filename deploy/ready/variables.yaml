@@ -10,7 +10,7 @@
       fieldRef:
         fieldPath: metadata.labels['gossip-sidecar/ready-service']
 # Keep the name fully qualified, with the trailing dot. While no pod is ready, a query for a short name would be forwarded to
-# resolvers outside the cluster. If those did not answer, the group's first pods would wait up to 15 minutes.
+# resolvers outside the cluster. If those did not answer, the group's first pods would never start.
 - op: add
   path: /spec/template/spec/initContainers/0/env/-
   value:

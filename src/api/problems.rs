@@ -69,8 +69,8 @@ problem_kinds! {
     }
     HeldBack {
         name: "held_back",
-        remedy: "fix DNS or the network between the pods, or undo the roll-out; otherwise this \
-                 pod stops waiting, and the old pods that have the map are deleted",
+        remedy: "fix DNS or the network between the pods, or undo the roll-out; to give the map \
+                 up on purpose, set READY_TIMEOUT=10s for one roll-out",
     }
     Refused {
         name: "refused",

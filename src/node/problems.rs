@@ -11,7 +11,7 @@ use super::state::{Node, wall_time};
 use super::warnings::{describe_missing_keys, describe_offset, describe_proxy};
 use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
-use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, Member, Members};
+use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, HoldCause, Member, Members};
 use crate::sys::sync::lock;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -204,7 +204,13 @@ impl Inspection<'_> {
         let lifecycle = &self.state.lifecycle;
         let since_ms = lifecycle.held_back_since_ms(self.members, self.uptime_ms)?;
         let reason = lifecycle.not_ready_reason(self.members, self.uptime_ms)?;
-        Some(self.problem_once_lasting(since_ms, format!("not ready: {reason}")))
+        let seen = format!("not ready: {reason}");
+
+        // That wait ends by itself, and follows every restart of a single replica.
+        if lifecycle.hold_cause(self.members, self.uptime_ms) == Some(HoldCause::OldAnswer) {
+            return Some(Symptom::Pending(seen));
+        }
+        Some(self.problem_once_lasting(since_ms, seen))
     }
 
     fn dns_failing(&self) -> Option<Symptom> {

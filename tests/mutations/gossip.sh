@@ -4,11 +4,18 @@
 mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/lifecycle/rejoin.rs '.or(Some(newest))' '.max(Some(newest))'
 waits "a write sits out the timer" schedule/scheduler.rs ' || asked.revision < self.sync_point.revision' ''
 waits "replicas sit out the timer after a newcomer" schedule/scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
-serving "they hold nobody back" lifecycle/readiness.rs 'if are_others_serving(members, uptime_ms) {' 'if false {'
-serving "silent DNS holds nobody back" lifecycle/readiness.rs 'if self.loaded == Loaded::Snapshot {' 'if true {'
+serving "they hold nobody back" lifecycle/hold.rs 'if are_others_serving(members, now_ms) {' 'if false {'
+serving "silent DNS holds nobody back" lifecycle/hold.rs 'if is_dns_silent(members) {' 'if false {'
 mutation "a refused pod announces a timeout" src/core/gossip/lifecycle/readiness.rs \
     '(!is_blocked && self' '((!is_blocked || true) && self' --test node_tests check::a_pod_with_a_wrong_key
-serving "the wait never ends" lifecycle/readiness.rs 'self.loaded_at_ms + MAX_HELD_BACK_MS' 'self.loaded_at_ms + 99 * MAX_HELD_BACK_MS'
+serving "the wait behind frozen lists never ends" lifecycle/hold.rs 'self.unfrozen_at_ms + MAX' 'self.unfrozen_at_ms + 99 * MAX'
+serving "frozen lists begin the wait for the cache again and again" lifecycle/hold.rs 'if is_old && !self.was_answer_old {' 'if is_old {'
+serving "a pod waits for room without end" lifecycle/hold.rs ' || has_given_what_fits(pod)' ' || (has_given_what_fits(pod) && false)'
+unattended() { mutation "unattended: $1" src/core/gossip/lifecycle/hold.rs "${@:2}" --test core_tests scenarios::unattended; }
+unattended "a stalled roll-out goes on after 15 minutes" ' || is_listed_as_starting(members) {' ' {'
+unattended "silent DNS is waited for only 15 minutes" 'if discovery.is_silent() || ' 'if '
+unattended "an answer that lists this pod as ready is believed" '(discovery.lists_us_as_ready() || others' '(others'
+unattended "an answer that lists another starting pod as ready is believed" 'others.any(is_starting))' '(others.any(is_starting) && false))'
 serving "a starting pod counts as one" membership/group.rs ' && !is_compared(address))' ' && (!is_compared(address) || true))'
 serving "one out of reach is not waited for" membership/confirmations.rs $'\n        members.may_be_serving(member, now_ms)\n' ' false '
 serving "a write needs no ack" membership/confirmations.rs 'if reaches_peer ||' 'if reaches_peer || true ||'
@@ -37,12 +44,12 @@ joining "a guest makes up a map" gossip/lifecycle/readiness.rs ' if is_guest =>'
 last_copy "a guest that is cut off gives the map" gossip/lifecycle/readiness.rs ' && self.role != Role::CutOffGuest' ''
 last_copy "an idle guest relies on an old response" gossip/membership/group.rs 'members.is_still_there(member)' 'member.is_alive()'
 
-degraded "a degraded pod ends the wait for a serving one" gossip/lifecycle/readiness.rs '&& has_left(address)' '&& (has_left(address) || true)'
+degraded "a degraded pod ends the wait for a serving one" gossip/lifecycle/hold.rs '&& members.has_left(pod, now_ms)' '&& (members.has_left(pod, now_ms) || true)'
 degraded "an outdated list is watched" gossip/lifecycle/degraded.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'
 degraded "an outdated list excuses a pod" gossip/membership/member/mod.rs 'was_listed_beside_us |= !omits_us' 'was_listed_beside_us = !omits_us'
 degraded "a pod that waits passes none on" gossip/lifecycle/readiness.rs 'Degraded::while_waiting(members, uptime_ms).or(' 'None.or('
 degraded "a degraded group waits for dead pods" gossip/lifecycle/readiness.rs 'if has_degraded_peer &&' 'if false && has_degraded_peer &&'
-degraded "a degraded group waits for pods that have left" gossip/lifecycle/readiness.rs '&& has_left(address)' '&& has_left(address) && false'
+degraded "a degraded group waits for pods that have left" gossip/lifecycle/hold.rs '&& members.has_left(pod, now_ms)' '&& members.has_left(pod, now_ms) && false'
 degraded "the first degraded peer ends the wait" gossip/lifecycle/readiness.rs ' && has_tried_all()' ' && (has_tried_all() || true)'
 degraded "each pod has an hour of its own" gossip/lifecycle/degraded.rs 'left_ms.min(MAX_DEGRADED_MS)' 'left_ms.max(MAX_DEGRADED_MS)'
 degraded "a pod inherits its own degraded state" gossip/lifecycle/degraded.rs 'own.cause().is_none() || self' 'true || own.cause().is_none() || self'
@@ -54,8 +61,8 @@ degraded "a pod with unread files is sent the map in vain" exchange/mod.rs 'self
 degraded "a restart ends it" disk/unready_marker.rs 'format!("doubted {}' 'format!("{}'
 degraded "a file keeps it for ever" disk/unready_marker.rs 'until.ms_since(wall)' 'until.ms_since(WallTime::default())'
 degraded "files that are read late take the map away" gossip/lifecycle/readiness.rs 'if !self.has_map() {' 'if !self.has_map() || true {'
-degraded "a failing ready Service holds everybody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
-degraded "a failing ready Service holds nobody back" gossip/lifecycle/readiness.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
+degraded "a failing ready Service holds everybody back" gossip/lifecycle/hold.rs ' && !has_asked_all)' ' && (!has_asked_all || true))'
+degraded "a failing ready Service holds nobody back" gossip/lifecycle/hold.rs ' && !has_asked_all)' ' && !has_asked_all && false)'
 mutation "a degraded pod ends the wait for one that hangs up" src/core/gossip/membership/member/health.rs ' && !self.has_hung_up' '' --test core_tests scenarios::roll_outs
 mutation "a snapshot forgets the processes before its writer" src/core/gossip/lifecycle/rejoin.rs \
     'if self.is_rejoining_from_file() { newest }' 'if false { newest }' --test core_tests snapshot::a_node_that

@@ -1,6 +1,6 @@
 //! The manifests' startup probes give the sidecar the time for which it may wait.
 
-use gossip_sidecar::internals::core::gossip::MAX_HELD_BACK_MS;
+use gossip_sidecar::internals::core::gossip::MAX_FROZEN_MS;
 use std::path::Path;
 
 /// Each manifest that can set `READY_DNS_NAME`, and the text that precedes the probe's
@@ -20,7 +20,7 @@ fn number_after(label: &str, text: &str) -> Option<u64> {
 }
 
 #[test]
-fn each_startup_probe_outlasts_the_wait_for_serving_pods() {
+fn each_startup_probe_outlasts_the_wait_behind_frozen_lists() {
     for (path, label) in MANIFESTS {
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
         let manifest = std::fs::read_to_string(file).expect(path);
@@ -31,6 +31,6 @@ fn each_startup_probe_outlasts_the_wait_for_serving_pods() {
 
         // The first attempt comes at once.
         let allowed_ms = (attempts - 1) * period_s * 1_000;
-        assert!(allowed_ms > MAX_HELD_BACK_MS, "{path} allows only {allowed_ms} ms");
+        assert!(allowed_ms > MAX_FROZEN_MS, "{path} allows only {allowed_ms} ms");
     }
 }

@@ -208,7 +208,7 @@ LOG_CHANGES: {{ join "," . | quote }}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{- $seconds := int $values.startupSeconds -}}
 {{- if or $values.readyService.enabled $values.settings.READY_DNS_NAME -}}
-{{- /* The 15 minutes for which the sidecar waits for pods that are serving, and one more. */ -}}
+{{- /* The 15 minutes for which the sidecar waits behind frozen lists in DNS, and one more. */ -}}
 {{- $seconds = max $seconds 960 -}}
 {{- end -}}
 {{- range list ($values.settings.DNS_CACHE_TIME | default "30s") ($values.settings.READY_TIMEOUT | default "0s") -}}

@@ -22,8 +22,8 @@ mod drain;
 pub use drain::{Drain, DrainPhase, Exit};
 pub use gossip_loop::{Batching, Call, Effects, GossipHost, GossipLoop, LinkClosed, LinkStatus};
 pub use lifecycle::{
-    DegradedCause, Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Lifecycle, Loaded, MAX_DEGRADED_MS,
-    MAX_FORMER_IDS, MAX_HELD_BACK_MS, NodeSettings, Now, Ready, ReadyTimeout, Rejoin,
+    DegradedCause, Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, HoldCause, Lifecycle, Loaded,
+    MAX_DEGRADED_MS, MAX_FORMER_IDS, MAX_FROZEN_MS, NodeSettings, Now, Ready, ReadyTimeout, Rejoin,
 };
 pub use membership::{
     Awaited, CLOCK_WARNING_MS, ClockFault, Deletion, Discovery, Environment, Failure, LargerPod,

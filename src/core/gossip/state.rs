@@ -73,6 +73,9 @@ impl GossipState {
 
         if self.lifecycle.is_ready() {
             self.members.advance_join();
+        } else {
+            // The wait ends by what DNS says, so a fresh answer must not go unnoticed.
+            self.members.discovery.refresh_once(uptime_ms);
         }
         ready
     }

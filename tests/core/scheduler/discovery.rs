@@ -237,15 +237,15 @@ fn silent_dns_holds_a_pod_back_unless_it_has_restored_the_map_or_its_timeout_is_
     let members = Members::new(discovery.with_ready_names(&[NameKind::Dns]));
 
     for (timeout, loaded, wait_ms) in [
-        (DEFAULT_TIMEOUT, Loaded::Nothing, 900_000),
-        (DEFAULT_TIMEOUT, Loaded::UnreadySnapshot, 900_000),
-        (DEFAULT_TIMEOUT, Loaded::Snapshot, 10_000),
-        (ReadyTimeout::Fixed(10_000), Loaded::Nothing, 10_000),
+        (DEFAULT_TIMEOUT, Loaded::Nothing, None),
+        (DEFAULT_TIMEOUT, Loaded::UnreadySnapshot, None),
+        (DEFAULT_TIMEOUT, Loaded::Snapshot, Some(10_000)),
+        (ReadyTimeout::Fixed(10_000), Loaded::Nothing, Some(10_000)),
     ] {
         let mut life = Lifecycle::new(timeout);
         life.end_loading(loaded, 0);
 
         let is_ready_at = |&now_ms: &u64| life.poll_readiness(&members, now_ms).is_some();
-        assert_eq!((0..1_000_000).step_by(200).find(is_ready_at), Some(wait_ms));
+        assert_eq!((0..10_000_000).step_by(200).find(is_ready_at), wait_ms);
     }
 }

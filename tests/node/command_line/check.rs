@@ -150,6 +150,8 @@ fn a_pod_that_is_held_back_counts_until_it_has_the_map() {
     let node = addresses.start(0, &settings);
     assert_only_problem(&node, "held_back", "READY_DNS_NAME lists pods that are serving");
     assert_advises_on_policy(&node);
+    assert!(node.problems().contains("set READY_TIMEOUT=10s"), "{}", node.problems());
+    node.wait_for_log("to give the map up on purpose, set READY_TIMEOUT=10s");
 
     let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &serving)]);
     node.wait_until_ready();

@@ -79,7 +79,7 @@ def main(name, namespace, ip):
     print(*security_flags(pod["securityContext"], sidecar["securityContext"]), sep="\n")
     print(*resource_flags(sidecar["resources"]), sep="\n")
     for variable, value in environment(sidecar["env"], fields).items():
-        # A pod waits 15 minutes if no DNS answers for that name.
+        # A pod does not start while no DNS answers for that name.
         if variable != "READY_DNS_NAME":
             print(f"--env={variable}={value}")
 

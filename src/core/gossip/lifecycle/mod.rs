@@ -5,12 +5,14 @@
 
 mod degraded;
 mod readiness;
+mod hold;
 mod isolation;
 mod rejoin;
 
 pub use degraded::{DegradedCause, MAX_DEGRADED_MS};
+pub use hold::{HoldCause, MAX_FROZEN_MS};
 pub use isolation::{Epoch, FreezeDetector, Frozen, HEARTBEAT_MS, Now};
-pub use readiness::{Lifecycle, Loaded, MAX_HELD_BACK_MS, Ready, ReadyTimeout};
+pub use readiness::{Lifecycle, Loaded, Ready, ReadyTimeout};
 pub use rejoin::{MAX_FORMER_IDS, NodeSettings, Rejoin};
 
 pub(super) use isolation::LastReplicaSync;

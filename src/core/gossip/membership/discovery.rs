@@ -298,7 +298,7 @@ impl Discovery {
     }
 
     /// Whether the pods are known only through DNS, whose answers may be out of date.
-    pub(super) fn may_lag(&self) -> bool {
+    pub(crate) fn may_lag(&self) -> bool {
         self.is_pod() && !self.has_only_literals()
     }
 

@@ -31,9 +31,6 @@
 //! - After a quick rollout, a second DNS server may list a pod whose drain no running pod has seen.
 //!   Until that cache expires, the pod counts as unreachable: `replicas=ready` gets 504, and a
 //!   drain to a single pod runs out of time.
-//! - If each address in a cached answer is that of a starting or a dead pod, the starting pods take
-//!   themselves for a new group. If the other pods stop before the two sides meet, the map is lost.
-//!   That has been seen with a DNS cache on each machine, and without `AWAIT_REPLACEMENT`.
 
 use super::member::Member;
 use crate::core::exchange::Summary;
