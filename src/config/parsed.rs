@@ -15,12 +15,6 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 pub const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// With `AWAIT_REPLACEMENT`, a hand-over takes no longer than by the default of `DRAIN_TIMEOUT`.
-const USUAL_HAND_OVER: Duration = Duration::from_secs(5);
-
-/// Most of the 30 s that Kubernetes gives a pod by default.
-const USUAL_LAST_COPY_WAIT: Duration = Duration::from_secs(25);
-
 /// The pause between saves of short-lived keys, unless `SNAPSHOT_INTERVAL` is set. This is not the
 /// setting's default: a value that is set delays all other changes too.
 const SHORT_LIVED_SAVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -90,19 +84,11 @@ pub struct Config {
     pub ready_timeout: Duration,
     /// If unset, a pod waits longer while its peers refuse it, DNS omits it or others serve.
     pub is_ready_timeout_set: bool,
-    pub drain_timeouts: DrainTimeouts,
+    pub drain_timeout: Duration,
     pub log_level: log::LevelFilter,
     pub log_format: LogFormat,
     /// `LOG_CHANGES`.
     pub logged_prefixes: Vec<String>,
-}
-
-/// What `DRAIN_TIMEOUT` and `AWAIT_REPLACEMENT` allow. Both times count from the signal.
-#[derive(Clone, Copy, Debug)]
-pub struct DrainTimeouts {
-    pub hand_over: Duration,
-    /// For a pod that holds keys which no remaining pod has.
-    pub last_copy: Duration,
 }
 
 impl Config {
@@ -161,7 +147,7 @@ impl Config {
             tombstone_ttl: setting("TOMBSTONE_TTL").duration(SECOND, 366 * DAY)?,
             ready_timeout: setting("READY_TIMEOUT").duration(Duration::ZERO, HOUR)?,
             is_ready_timeout_set: is_set("READY_TIMEOUT"),
-            drain_timeouts: drain_timeouts(lookup)?,
+            drain_timeout: setting("DRAIN_TIMEOUT").duration(Duration::ZERO, HOUR)?,
             log_level: setting("LOG_LEVEL").log_level()?,
             log_format: setting("GOSSIP_LOG_FORMAT").log_format()?,
             logged_prefixes: setting("LOG_CHANGES").prefixes()?,
@@ -263,20 +249,6 @@ fn client_addresses(lookup: Lookup<'_>) -> Result<Vec<SocketAddr>, ConfigError> 
     }
 
     SettingText::new("CLIENT_BIND", lookup).ips_with_port(port.port()?)
-}
-
-/// `AWAIT_REPLACEMENT` gives further time to the last copy alone. A longer hand-over would also
-/// keep a pod whose peer is dead, and let it accept writes for longer.
-fn drain_timeouts(lookup: Lookup<'_>) -> Result<DrainTimeouts, ConfigError> {
-    let setting = SettingText::new("DRAIN_TIMEOUT", lookup);
-    let is_set = setting.is_set;
-    let timeout = setting.duration(Duration::ZERO, HOUR)?;
-    if !SettingText::new("AWAIT_REPLACEMENT", lookup).boolean()? {
-        return Ok(DrainTimeouts { hand_over: timeout, last_copy: timeout });
-    }
-
-    let last_copy = if is_set { timeout } else { USUAL_LAST_COPY_WAIT };
-    Ok(DrainTimeouts { hand_over: timeout.min(USUAL_HAND_OVER), last_copy })
 }
 
 fn check_disjoint(

@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 37] = [
+pub const SETTINGS: [Setting; 36] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -198,14 +198,8 @@ pub const SETTINGS: [Setting; 37] = [
     },
     Setting {
         name: "DRAIN_TIMEOUT",
-        default: "5s",
-        help: "how long a stopping pod may take after SIGTERM to hand its last writes to its peers",
-    },
-    Setting {
-        name: "AWAIT_REPLACEMENT",
-        default: "false",
-        help: "true lets the last pods with the map wait for new pods: for 25s, or DRAIN_TIMEOUT \
-               if set",
+        default: "25s",
+        help: "how long a stopping pod waits for another pod to take the keys that only it has",
     },
     Setting {
         name: "LOG_LEVEL",

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 /// How often to look at the deadlines. Peers' answers and the end of a save wake this thread.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the exit waits for the last snapshot. With the default `DRAIN_TIMEOUT`, this stays well
+/// How long the exit waits for the last snapshot. Together with a pod's hand-over, this stays well
 /// within the 30 s that Kubernetes allows.
 const MAX_WAIT_FOR_SNAPSHOT: Duration = Duration::from_secs(10);
 
@@ -49,14 +49,12 @@ pub fn drain(node: &Node, snapshots: Option<&Snapshots>, signals: &Signals) {
 }
 
 fn begin_hand_over(node: &Node) -> Drain {
-    let timeouts = node.config.drain_timeouts;
-
-    let timeout_ms = timeouts.hand_over.as_millis() as u64;
+    let timeout_ms = node.config.drain_timeout.as_millis() as u64;
     let drain = Drain::begin(&mut node.store(), &mut node.state(), node.uptime_ms(), timeout_ms);
 
     // This ends the clients' feeds.
     node.workers().wake_all_watchers();
-    drain.with_last_copy_timeout(timeouts.last_copy.as_millis() as u64)
+    drain
 }
 
 /// Does the waiting of a drain. A second signal ends the current wait and all later ones.

@@ -244,7 +244,7 @@ def test_defaults(chart):
 def test_against_component(chart):
     application = objects_in((ROOT / "deploy/example/deployment.yaml").read_text())
     image = {"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar"}
-    production = ["await-replacement", "budget", "snapshots/claim"]
+    production = ["budget", "snapshots/claim"]
     for components, values in [
         (["sidecar"], {}),
         (["component", "ready"], advice("encryption off") | values_for("budget")),

@@ -115,7 +115,7 @@ def test_the_backup_follows_what_any_layer_changes():
 
 
 def test_the_order_of_the_components_does_not_matter():
-    others = ["allow-peers", "budget", "await-replacement", "mesh", "mirror", "snapshots/claim", "one-per-node", "fs-group"]
+    others = ["allow-peers", "budget", "mesh", "mirror", "snapshots/claim", "one-per-node", "fs-group"]
     first = kustomize(layer([shop()], ["sidecar", "backup", *others]))
     last = kustomize(layer([shop()], ["sidecar", *others, "backup"]))
     same("before or after the other components, all objects are the same", first, last)

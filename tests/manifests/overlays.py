@@ -294,7 +294,7 @@ def test_documented_patches_apply_to_every_kind():
 
 def test_the_components_come_from_a_git_url():
     [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "docs/KUBERNETES.md").read_text())
-    components = ["only-labelled", *re.findall(r"/deploy/(\S+)", block("README.md", "components:")), "await-replacement", "budget"]
+    components = ["only-labelled", *re.findall(r"/deploy/(\S+)", block("README.md", "components:")), "budget"]
     given = workload(labels={"gossip-sidecar/role": "main"})
 
     # The project may be an unpacked archive, so the test makes its own repository.
@@ -514,16 +514,11 @@ def test_allow_peers_admits_only_the_group_to_the_sidecar():
 
 
 def test_the_optional_lines_go_in_any_order_and_onto_a_base():
-    lines = ["await-replacement", "budget", "allow-peers"]
+    lines = ["budget", "allow-peers"]
     expected = render([workload()], ["sidecar", *lines], namePrefix="new-")
 
     same("the optional lines in reverse", render([workload()], ["sidecar", *reversed(lines)], namePrefix="new-"), expected)
     same("and on a renamed base", render(render([workload()], ["sidecar"], namePrefix="new-"), lines), expected)
-
-    before = init_containers(render([workload()], ["sidecar"]), "Deployment")[0]["env"]
-    added = {"name": "AWAIT_REPLACEMENT", "value": "true"}
-    same("await-replacement adds its variable at the end", init_containers(expected, "Deployment")[0]["env"], [*before, added])
-    same("nothing else has that variable", "AWAIT_REPLACEMENT" in str(before), False)
 
 
 with suite("overlays"):

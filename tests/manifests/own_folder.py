@@ -80,11 +80,11 @@ def test_a_move_renames_the_group_only_with_a_prefix_or_suffix():
 
 def test_the_move_from_component_happens_in_place():
     components = [it.partition("/deploy/")[2] for it in yaml.safe_load(block("docs/UPGRADING.md", "components:"))["components"]]
-    same("the move has both components for production", components, ["sidecar", "await-replacement", "budget"])
+    same("the move has the component for production", components, ["sidecar", "budget"])
 
     before = deployment(layer([application()], ["component", "ready", "encryption"], namePrefix="prod-"))
     after = deployment(layer([application()], components, namePrefix="prod-"))
-    same("a group with a prefix keeps its settings", settings_of(after), settings_of(before) | {"AWAIT_REPLACEMENT": "true"})
+    same("a group with a prefix keeps its settings", settings_of(after), settings_of(before))
     same("and its key", secret_of(after), secret_of(before))
 
 

@@ -30,7 +30,7 @@ INSTALL = ["only-labelled", "sidecar"]
 
 # Between them, these lists have every component of every kind.
 COMPONENT_LISTS = [
-    ("Deployment", ["sidecar", "await-replacement", "budget", "allow-peers", "mesh", "mirror", "snapshots/claim"]),
+    ("Deployment", ["sidecar", "budget", "allow-peers", "mesh", "mirror", "snapshots/claim"]),
     ("Deployment", ["component", "ready", "snapshots", "encryption"]),
     ("StatefulSet", folders_for("StatefulSet", "sidecar", "budget", "allow-peers", "mesh", "mirror", "snapshots/claim")),
     ("StatefulSet", ["statefulset", *folders_for("StatefulSet", "ready", "snapshots", "encryption")]),
@@ -99,7 +99,7 @@ def test_a_group_forms_among_bystanders():
 
 def test_an_overlay_adds_components():
     given = [main_workload(), member(), *BYSTANDERS]
-    optional = ["await-replacement", "budget", "allow-peers", "mesh", "mirror", "snapshots"]
+    optional = ["budget", "allow-peers", "mesh", "mirror", "snapshots"]
 
     found = render(layer(given, INSTALL), layer([], optional))
     same("an overlay's components know the roles of its base", found, render(layer(given, INSTALL + optional)))

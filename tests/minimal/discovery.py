@@ -137,6 +137,25 @@ def test_a_draining_pod_finds_its_successor():
         same("a draining pod looks its peers up again", successor.status("GET", "/map/last"), 200)
 
 
+def test_the_last_copy_waits_for_a_late_replacement():
+    with Stage(MINIMAL) as stage:
+        old_ip, new_pod_ip = new_ip(), new_ip()
+        names = [new_name([old_ip]), new_name(NO_SUCH_NAME)]
+        old = start_pod(stage, old_ip, *names)
+        old.wait_until_ready()
+        old.put("last", "words")
+
+        old.process.terminate()
+        hand_over_ends = time.monotonic() + 5
+        until("a look-up well after the hand-over", lambda: query_times[names[0]][-1] > hand_over_ends + 2)
+
+        zone[names[0]] = [old_ip, new_pod_ip]
+        replacement = start_pod(stage, new_pod_ip, *names)
+        replacement.wait_until_ready()
+        same("a late replacement gets the map", replacement.get("/map/last"), b"words")
+        same("the old pod exits in order", old.process.wait(), 0)
+
+
 def test_an_idle_pod_asks_rarely():
     window_secs, max_per_minute = 40, 30
 

@@ -122,7 +122,13 @@ cache "peers that DNS reveals late get no time" lifecycle/readiness.rs 'stale_dn
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
 cache "a guest is taken for a new pod" membership/members.rs '&& summary.claimed.asks_for_addresses' ''
 replacement "the last copy does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'
-replacement "the last copy waits for ever" '< self.last_copy_timeout_ms;' '< 99 * self.last_copy_timeout_ms;'
+replacement "the last copy waits for ever" '< self.timeout_ms;' '< 99 * self.timeout_ms;'
+last_copy "the last copy gets only the time of a hand-over" gossip/drain.rs '< self.timeout_ms;' '< self.hand_over_ms;'
+mutation "last copies: the default leaves no time for a replacement" src/config/settings.rs 'default: "25s"' 'default: "5s"' \
+    --test core_tests scenarios::last_copies
+replacement "every hand-over may take all of the timeout" 'timeout_ms.min(HAND_OVER_MS)' 'timeout_ms.max(HAND_OVER_MS)'
+replacement "a guest breaks its hand-over off" 'if is_still_giving {' 'if is_still_giving && false {'
+replacement "a guest waits for dead peers" '.may_gain_holder();' '.unconfirmed() > 0;'
 replacement "a pod whose peer stays waits too" ' && unconfirmed > 0' ' && unconfirmed < u64::MAX'
 replacement "a pod without keys waits too" 'store.live() > 0 && unconfirmed' 'unconfirmed'
 replacement "a guest waits too" 'members.discovery.is_pod() && store' 'store'
@@ -133,13 +139,13 @@ mutation "a node that drains contacts only those that respond" src/core/gossip/s
 mutation "a node exits before others have everything" src/core/gossip/drain.rs \
     'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || elapsed_ms > 0)' --lib gossip::drain::
 mutation "writes are taken until the drain ends" src/core/gossip/drain.rs \
-    '>= self.timeout_ms / 2' '>= self.timeout_ms' --lib gossip::drain::
+    '>= self.hand_over_ms / 2' '>= self.hand_over_ms' --lib gossip::drain::
 mutation "clients that go on writing keep a drain from ending" src/core/gossip/drain.rs \
     'is_half_over || peers_hold_initial_writes' 'is_half_over' --lib gossip::drain::
 mutation "a write is taken after the last look at who has everything" src/core/gossip/drain.rs \
     'exit.is_some() || is_half_over' 'is_half_over' --lib gossip::drain::
 mutation "a drain never ends" src/core/gossip/drain.rs \
-    'elapsed_ms >= self.timeout_ms' 'elapsed_ms == u64::MAX - self.timeout_ms' --lib gossip::drain::
+    'elapsed_ms >= limit_ms' 'elapsed_ms == u64::MAX - limit_ms' --lib gossip::drain::
 mutation "a node that has met nobody waits for others" src/core/gossip/drain.rs \
     'is_list_current && group::may_exit_alone(members)' 'is_list_current && !group::may_exit_alone(members) && revision == 0' \
     --lib gossip::drain::
@@ -151,7 +157,7 @@ mutation "a replica need not respond again after a newcomer" src/core/gossip/mem
 mutation "nodes that all drain let each other go" src/core/gossip/membership/confirmations.rs '0 => false,' '0 => members.iter().all(needs_no_more),' --test core_tests scheduler::members
 mutation "the drain counts on what was confirmed before it" src/core/gossip/membership/member/process.rs 'self.confirmed_revision = 0;' '' --test core_tests scheduler::members
 mutation "replicas=all counts who has not confirmed" src/core/gossip/membership/confirmations.rs \
-    '!self.include(member)' '!Self::of(self.members, 0).include(member)' --test core_tests scheduler::members
+    '|member| !self.include(member)' '|member| !Self::of(self.members, 0).include(member)' --test core_tests scheduler::members
 mutation "a pod that is gone is said to be out of reach at once" src/core/gossip/membership/member/health.rs \
     'streak.since_ms + SETTLED_MS' 'streak.since_ms' --test core_tests scheduler::transitions
 mutation "an address that is missing from one answer has left" src/core/gossip/membership/transitions.rs \

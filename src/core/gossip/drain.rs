@@ -1,16 +1,21 @@
 //! The *drain*, or graceful shutdown: a node that was told to exit first hands its writes over to
 //! peers that keep running.
 //!
-//! A pod whose hand-over has reached no peer holds the *last copy* of its keys. If such a pod has
-//! time left, it stays for the pod that replaces it, but takes no more writes.
+//! The hand-over gets only the first seconds of `DRAIN_TIMEOUT`. The rest is for writes that would
+//! otherwise be lost:
+//!
+//! - A pod whose hand-over has reached no peer holds the *last copy* of its keys. It stays for the
+//!   pod that replaces it, but takes no more writes.
+//! - Nothing replaces a guest or a process outside Kubernetes. Such a node stays only while a peer
+//!   is there to take its writes, as after a large import.
 
 use super::membership::{Members, ReplicaAcks, group};
 use super::state::GossipState;
 use crate::core::store::Store;
 
-/// How long the hand-over of a pod that has always been alone goes on. After an eviction, the
-/// replacement starts only once the old pod has been told to exit.
-const LONE_HAND_OVER_MS: u64 = 5_000;
+/// The usual limit of the hand-over. A longer one would keep every node that has a dead peer, and
+/// let it accept writes for longer.
+const HAND_OVER_MS: u64 = 5_000;
 
 /// How long a node that could exit goes on telling its members that it is leaving. A member that
 /// knows this does not mistake the node for an unreachable serving pod, and calls the pods that the
@@ -20,10 +25,10 @@ const FAREWELL_MS: u64 = 1_000;
 /// A drain in progress.
 pub struct Drain {
     began_ms: u64,
-    /// The limit of the hand-over.
+    /// The limit of the whole drain: `DRAIN_TIMEOUT`.
     timeout_ms: u64,
-    /// The limit of the whole drain, for a pod with the last copy.
-    last_copy_timeout_ms: u64,
+    /// The part of that time which any node may use.
+    hand_over_ms: u64,
     /// The revision that the store had to hand over when the drain began.
     initial_revision: u64,
     /// How long the node may go on saying that it is leaving.
@@ -48,7 +53,7 @@ pub enum Exit {
     HandedOver,
     /// It has never known another node.
     Alone,
-    /// `DRAIN_TIMEOUT` has passed.
+    /// Its time has passed.
     TimedOut,
 }
 
@@ -64,28 +69,18 @@ impl Drain {
         members.drain();
         lifecycle.begin_drain();
 
+        let hand_over_ms = timeout_ms.min(HAND_OVER_MS);
         // No peer counts on a guest, so none has to hear that it leaves.
-        let farewell_ms = if lifecycle.is_guest() { 0 } else { FAREWELL_MS.min(timeout_ms / 2) };
+        let farewell_ms = if lifecycle.is_guest() { 0 } else { FAREWELL_MS.min(hand_over_ms / 2) };
         let initial_revision = store.hand_over_revision();
-        Self {
-            began_ms: uptime_ms,
-            timeout_ms,
-            last_copy_timeout_ms: timeout_ms,
-            initial_revision,
-            farewell_ms,
-        }
-    }
-
-    /// Lets a pod with the last copy stay for longer than the hand-over may take.
-    pub fn with_last_copy_timeout(self, last_copy_timeout_ms: u64) -> Self {
-        Self { last_copy_timeout_ms, ..self }
+        Self { began_ms: uptime_ms, timeout_ms, hand_over_ms, initial_revision, farewell_ms }
     }
 
     /// Returns how far the drain has come. Closes the store to local writes when the hand-over
     /// ends.
     ///
     /// A client that keeps writing must not keep the drain from ending. So the store also closes
-    /// once peers hold what it had when the drain began, or halfway through the timeout.
+    /// once peers hold what it had when the drain began, or halfway through the hand-over.
     pub fn poll(&self, store: &mut Store, members: &Members, uptime_ms: u64) -> DrainPhase {
         debug_assert!(store.is_draining(), "a drain is never cancelled");
 
@@ -96,12 +91,12 @@ impl Drain {
         }
 
         let exit = self.reason_to_exit(store, members, uptime_ms);
-        let is_half_over = self.elapsed_ms(uptime_ms) >= self.timeout_ms / 2;
+        let is_half_over = self.elapsed_ms(uptime_ms) >= self.hand_over_ms / 2;
         if exit.is_some() || is_half_over || peers_hold_initial_writes {
             store.close_to_writes();
         }
 
-        let has_time_left = self.elapsed_ms(uptime_ms) < self.last_copy_timeout_ms;
+        let has_time_left = self.elapsed_ms(uptime_ms) < self.timeout_ms;
         match exit {
             None => DrainPhase::HandingOver,
             Some(_) if has_time_left && is_pod_with_last_copy(store, members) => {
@@ -117,9 +112,14 @@ impl Drain {
 
         let discovery = &members.discovery;
         let is_list_current = discovery.is_answered() && discovery.is_fresh(uptime_ms);
-        let awaits_successor = discovery.is_pod()
-            && store.live() > 0
-            && elapsed_ms < LONE_HAND_OVER_MS.min(self.timeout_ms);
+        // After an eviction, the replacement starts only once the old pod has been told to exit.
+        let awaits_successor =
+            discovery.is_pod() && store.live() > 0 && elapsed_ms < self.hand_over_ms;
+
+        // A pod has its wait for a replacement instead, in which its peers go on taking its writes.
+        let is_still_giving =
+            !discovery.is_pod() && ReplicaAcks::of(members, revision).may_gain_holder();
+        let limit_ms = if is_still_giving { self.timeout_ms } else { self.hand_over_ms };
 
         let has_time_for_farewell = elapsed_ms < self.farewell_ms;
         if has_time_for_farewell && !know_of_our_drain(members) {
@@ -130,7 +130,7 @@ impl Drain {
             Some(Exit::HandedOver)
         } else if is_list_current && group::may_exit_alone(members) && !awaits_successor {
             Some(Exit::Alone)
-        } else if elapsed_ms >= self.timeout_ms {
+        } else if elapsed_ms >= limit_ms {
             Some(Exit::TimedOut)
         } else {
             None

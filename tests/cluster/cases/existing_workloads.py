@@ -50,7 +50,6 @@ def install_with_kustomize(group):
     group.give_application_own_folder()
     group.write("kustomization.yaml", yaml_block("README.md", "components:"))
     group.add_component("allow-peers")
-    group.add_component("await-replacement")
     group.paste(block("README.md", "kubectl apply -k"))
 
 

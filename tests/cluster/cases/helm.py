@@ -22,7 +22,7 @@ APPLICATION = {
     "readinessProbe": None,
 }
 
-FOR_PRODUCTION = {"podDisruptionBudget": {"enabled": True}, "settings": {"AWAIT_REPLACEMENT": True}}
+FOR_PRODUCTION = {"podDisruptionBudget": {"enabled": True}}
 
 
 def helm(group, *arguments):
@@ -233,7 +233,7 @@ def another_kind_with_token_and_defaults(group, kind):
         "token": {"existingSecret": "tokens", "existingReadSecret": "read-tokens"},
         "defaults": [{"configMap": "flags", "prefix": "flags/"}],
         "socket": {"enabled": True},
-        "settings": {"AWAIT_REPLACEMENT": False},
+        "settings": {"CLIENT_INSECURE": False},
     }
     helm(group, "install", "my-shop", "./my-shop", "--wait", f"--set-json=gossip-sidecar={json.dumps(values)}")
     group.await_roll_out()

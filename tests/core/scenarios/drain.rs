@@ -3,10 +3,16 @@
 use super::SECOND_US;
 use crate::simulator::{Role, Settings, Simulator};
 use crate::support::sized;
+use gossip_sidecar::internals::config::Config;
 
-/// The times of the README's install.
+/// The times that the manual gives for the default settings.
 const HAND_OVER_US: u64 = 5 * SECOND_US;
 const LAST_COPY_US: u64 = 25 * SECOND_US;
+
+/// The `DRAIN_TIMEOUT` of a sidecar whose user has not set one.
+pub fn default_drain_timeout_us() -> u64 {
+    Config::new(|_| None).unwrap().drain_timeout.as_micros() as u64
+}
 
 /// How the drains of some nodes ended.
 struct Drains {
@@ -159,10 +165,10 @@ fn group_with(keys: &[&str], settings: Settings) -> Simulator {
     simulator
 }
 
-/// Drains a node as the README's install does, and returns after how many whole seconds it exits.
+/// Drains a node with the default settings, and returns after how many whole seconds it exits.
 fn seconds_to_exit(simulator: &mut Simulator, node: usize) -> u64 {
     let began_us = simulator.now_us();
-    simulator.drain_awaiting_replacement(node, HAND_OVER_US, LAST_COPY_US);
+    simulator.drain(node, default_drain_timeout_us());
     simulator.run_while(began_us + 2 * LAST_COPY_US, |simulator| simulator.nodes[node].is_up);
     (simulator.now_us() - began_us) / SECOND_US
 }
@@ -178,7 +184,7 @@ fn the_last_pods_wait_for_replacements_that_are_slow_to_start() {
 
         for node in 0..nodes {
             simulator.put(node, &format!("last write of {node}"), b"value");
-            simulator.drain_awaiting_replacement(node, HAND_OVER_US, LAST_COPY_US);
+            simulator.drain(node, default_drain_timeout_us());
         }
         let expected = simulator.expected();
 
@@ -238,4 +244,22 @@ fn a_node_that_is_no_pod_of_the_group_waits_for_no_replacement() {
         simulator.put(visitor, "unconfirmed", b"value");
         assert_eq!(seconds_to_exit(&mut simulator, visitor), 5, "{role:?}");
     }
+}
+
+#[test]
+fn a_guest_with_a_large_import_goes_on_while_a_pod_is_taking_it() {
+    let mut simulator = group_with(&["key"], Settings { nodes: 1, ..Settings::default() });
+    let guest = simulator.visit(Role::Guest);
+    simulator.run_for(SECOND_US);
+
+    // These values are too large to be pushed.
+    simulator.nodes[guest].link_bytes_per_s = Some(40_000);
+    for index in 0..4 {
+        simulator.put(guest, &format!("imported {index}"), &vec![0; 100_000]);
+    }
+    let expected = simulator.expected();
+
+    let seconds = seconds_to_exit(&mut simulator, guest);
+    assert!((6..25).contains(&seconds), "the hand-over took {seconds} s");
+    simulator.check_all_hold(&expected);
 }

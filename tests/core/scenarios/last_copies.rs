@@ -1,7 +1,8 @@
 //! Roll-outs, drains and boots in which the last copy of the map is at stake, while Jobs visit the
 //! group and volumes answer late. A loss must show in every pod, and a whole group must show none.
 
-use super::serving_pods::{CACHE_US, DRAIN_US, MINUTE_US, serving, settings};
+use super::drain::default_drain_timeout_us;
+use super::serving_pods::{CACHE_US, MINUTE_US, serving, settings};
 use super::{SECOND_US, Tally, add_counts, draw_event, swarm, swarm_from_env};
 use crate::simulator::disks::Disk;
 use crate::simulator::{Role, Settings, Simulator};
@@ -16,6 +17,9 @@ const SETTLING_US: u64 = 2 * MINUTE_US;
 
 /// Longer than any wait for readiness.
 const LONGEST_START_US: u64 = 16 * MINUTE_US;
+
+/// The longest time from an eviction until the new pod runs, as when its image must be pulled.
+const LATEST_REPLACEMENT_US: u64 = 20 * SECOND_US;
 
 /// The order in which pods are replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -119,7 +123,7 @@ impl Group {
 
             let has_ended = simulator.now_us() >= job.ends_us;
             if has_ended {
-                simulator.drain(job.node, DRAIN_US);
+                simulator.drain(job.node, default_drain_timeout_us());
             }
             !has_ended
         });
@@ -171,12 +175,12 @@ impl Group {
         let mut last_stop_us = 0;
         let mut stop = |group: &mut Self, pod| {
             last_stop_us = group.simulator.now_us();
-            group.simulator.drain(pod, DRAIN_US);
+            group.simulator.drain(pod, default_drain_timeout_us());
         };
 
         if replacement == Replacement::AllAtOnce {
             (0..old_pods).for_each(|old| stop(self, old));
-            self.run_up_to(2 * SECOND_US);
+            self.run_up_to(LATEST_REPLACEMENT_US);
 
             let new_pods: Vec<usize> = (0..old_pods).map(|_| self.start_pod()).collect();
             new_pods.into_iter().for_each(|new| self.await_ready(new));
@@ -186,7 +190,7 @@ impl Group {
         for old in 0..old_pods {
             if replacement == Replacement::Drain {
                 stop(self, old);
-                self.run_up_to(2 * SECOND_US);
+                self.run_up_to(LATEST_REPLACEMENT_US);
             }
 
             let new = self.start_pod();
@@ -282,7 +286,7 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
 
     let last_stop_us = group.replace(old_pods, replacement);
     let is_healed_in_time = last_stop_us > group.fault_ends_us + 45 * SECOND_US;
-    group.run_for(DRAIN_US);
+    group.run_for(default_drain_timeout_us());
     group.settle();
 
     let story = format!("{replacement:?} of {old_pods} pods, {fault:?}, {visitor:?}");
@@ -374,6 +378,37 @@ fn a_replacement_of_all_pods_keeps_the_map_or_says_that_it_has_not() {
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_replacements_keeps_the_map_or_says_that_it_has_not() {
     swarm_from_env("replacements", replace_pods);
+}
+
+/// Evicts all pods at once, starts their replacements 10 to 20 s later, and lets the group settle.
+fn drain_the_only_node(group: &mut Group) {
+    let old_pods = group.pods();
+    for &pod in &old_pods {
+        group.simulator.drain(pod, default_drain_timeout_us());
+    }
+    group.run_for(10 * SECOND_US);
+    group.run_up_to(LATEST_REPLACEMENT_US - 10 * SECOND_US);
+
+    for _ in old_pods {
+        group.start_pod();
+    }
+    group.settle();
+    group.simulator.check_ready();
+}
+
+#[test]
+fn by_default_a_drain_of_the_only_node_keeps_the_map() {
+    for seed in seeds(sized(10, 50)) {
+        for nodes in 1..=3 {
+            let settings = Settings { nodes, ..settings(seed, seed % 2 == 0) };
+            let mut group = Group::new(serving(settings), None, Rng::with_seed(seed));
+            group.run_up_to(CACHE_US);
+
+            drain_the_only_node(&mut group);
+            assert_eq!(group.pods(), Vec::from_iter(nodes..2 * nodes), "seed {seed}");
+            assert!(group.has_keys(), "seed {seed}: {nodes} pods have lost the map");
+        }
+    }
 }
 
 /// An idle guest calls rarely, so it may meet the new pod before any of its calls has failed.

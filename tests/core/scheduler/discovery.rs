@@ -69,9 +69,9 @@ fn only_an_answer_with_our_address_and_no_other_means_alone() {
         }
         let mut poll = |uptime_ms| drain.poll(&mut store, &members, uptime_ms);
         assert_eq!(poll(4_999), DrainPhase::HandingOver, "a successor may be on its way");
+        assert_eq!(poll(5_000), DrainPhase::AwaitingReplacement, "{answers:?}");
 
         let has_nobody = is_alone || answers == [NoRecords];
-        assert_eq!(poll(5_000) == DrainPhase::AwaitingReplacement, has_nobody, "{answers:?}");
         assert_eq!(poll(60_000) == DrainPhase::Over(Exit::Alone), has_nobody, "{answers:?}");
     }
 }

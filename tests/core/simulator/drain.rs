@@ -5,29 +5,28 @@ use super::{Event, Simulator};
 use gossip_sidecar::internals::core::gossip::{Drain, DrainPhase, Exit, ReplicaAcks};
 use gossip_sidecar::internals::core::store::Version;
 
-impl Simulator {
-    /// A node gets SIGTERM: it hands over what it has, and exits.
-    pub fn drain(&mut self, node: usize, timeout_us: u64) {
-        self.drain_awaiting_replacement(node, timeout_us, timeout_us);
-    }
+/// The part of `DRAIN_TIMEOUT` that any node may use, as the manual promises.
+const HAND_OVER_US: u64 = 5_000_000;
 
-    /// Like [`Self::drain`], but a pod with the last copy may stay for `last_copy_us`.
-    pub fn drain_awaiting_replacement(&mut self, node: usize, timeout_us: u64, last_copy_us: u64) {
+impl Simulator {
+    /// A node with this `DRAIN_TIMEOUT` gets SIGTERM: it hands over what it has, and exits.
+    pub fn drain(&mut self, node: usize, timeout_us: u64) {
+        let hand_over_us = timeout_us.min(HAND_OVER_US);
         let uptime_ms = self.uptime_ms(node);
         let process = &mut self.nodes[node];
         let drain =
             Drain::begin(&mut process.store, &mut process.state, uptime_ms, timeout_us / 1000);
-        process.drain = Some(drain.with_last_copy_timeout(last_copy_us / 1000));
+        process.drain = Some(drain);
 
         let held = process.held.iter().map(|(key, held)| (key.clone(), held.version));
         process.to_hand_over = held.collect();
-        process.life.closes_us = Some(self.now_us + timeout_us / 2);
+        process.life.closes_us = Some(self.now_us + hand_over_us / 2);
 
         let incarnation = process.incarnation;
-        self.schedule(timeout_us / 2, Event::PollDrain { node, incarnation });
-        self.schedule(timeout_us, Event::PollDrain { node, incarnation });
-        if last_copy_us > timeout_us {
-            self.schedule(last_copy_us, Event::PollDrain { node, incarnation });
+        self.schedule(hand_over_us / 2, Event::PollDrain { node, incarnation });
+        self.schedule(hand_over_us, Event::PollDrain { node, incarnation });
+        if timeout_us > hand_over_us {
+            self.schedule(timeout_us, Event::PollDrain { node, incarnation });
         }
         self.notify(node, Notice::Changed);
     }

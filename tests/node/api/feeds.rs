@@ -405,9 +405,11 @@ fn a_client_that_does_not_read_is_cut_off_and_holds_up_nobody() {
 
 #[test]
 fn a_drain_ends_feeds_cleanly() {
-    // The node keeps draining, since the other address is listed and nothing runs there.
-    let settings = [("DRAIN_TIMEOUT", "1h"), ("READY_TIMEOUT", "0s")];
-    let node = Cluster::addresses(2).start(0, &settings);
+    // The pod keeps draining, since no other pod takes its key.
+    let addresses = Cluster::addresses(2);
+    let own_ip = addresses.list_of(&[0]);
+    let settings = [("MY_POD_IP", &*own_ip), ("DRAIN_TIMEOUT", "1h"), ("READY_TIMEOUT", "0s")];
+    let node = addresses.start(0, &settings);
     node.write("k", "v");
     eventually("DNS lists the other", || same(node.count("peers"), 1));
 

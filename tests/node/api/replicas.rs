@@ -47,10 +47,12 @@ fn a_write_with_replicas_is_acknowledged_once_that_many_others_have_it() {
 
 #[test]
 fn a_node_that_drains_does_not_count_as_a_replica() {
-    // The second node keeps draining, since the third is listed and does not run.
-    let addresses = Cluster::addresses(3);
-    let settings = [("DRAIN_TIMEOUT", "1h"), ("READY_TIMEOUT", "0s")];
-    let nodes = [addresses.start(0, &settings), addresses.start(1, &settings)];
+    // The second node keeps draining, since the first is a guest and leaves it with the last copy.
+    let addresses = Cluster::addresses(2);
+    let pod_ip = addresses.list_of(&[1]);
+    let pod = addresses.start(1, &[("MY_POD_IP", &pod_ip), ("DRAIN_TIMEOUT", "1h")]);
+    let nodes = [addresses.start(0, &[("GUEST", "true")]), pod];
+    nodes.iter().for_each(Node::wait_until_ready);
     assert_eq!(nodes[0].request("PUT", "/map?k=before&replicas=1", b"v").status, 201);
 
     nodes[1].signal("TERM");

@@ -62,7 +62,6 @@ fn it_has_no_peers_whatever_the_settings_say() {
         ("GOSSIP_KEY_FILE", "/no/such/file"),
         ("READY_TIMEOUT", "1h"),
         ("DRAIN_TIMEOUT", "1h"),
-        ("AWAIT_REPLACEMENT", "true"),
     ]);
 
     assert_eq!(dev.client().put("/map/a?replicas=all&wait=0s", b"1").status, 201);

@@ -6,7 +6,7 @@ use gossip_sidecar::internals::config::SETTINGS;
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: its name, invalid values, and the valid example that the error must show.
-const BAD_SETTINGS: [(&str, &[&str], &str); 31] = [
+const BAD_SETTINGS: [(&str, &[&str], &str); 30] = [
     ("CLIENT_PORT", &["0", "65536", "-1", "http", "off", "80 ", "8080,8081"], "8080"),
     (
         "CLIENT_BIND",
@@ -50,9 +50,8 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 31] = [
     ("SNAPSHOT_INTERVAL", &["0s", "25h", "30"], "such as 1s"),
     ("TOMBSTONE_TTL", &["0s", "999ms", "367days", "1", "never"], "such as 24h"),
     ("READY_TIMEOUT", &["x", "2h", "10", "-1s"], "such as 10s"),
-    ("DRAIN_TIMEOUT", &["x", "61m", "5", "-5s"], "such as 5s"),
+    ("DRAIN_TIMEOUT", &["x", "61m", "5", "-5s"], "such as 25s"),
     ("GOSSIP_LOG_FORMAT", &["yaml", "json "], "logfmt or json"),
-    ("AWAIT_REPLACEMENT", &["1", "25s"], "true or false"),
     (
         "LOG_LEVEL",
         &["verbose", "2", "info,debug", " info"],
