@@ -81,6 +81,7 @@ spec:
                 - {name: MAX_STORE_BYTES, value: 4MiB}
                 # After this time the export starts even without the map, so that it can fail and say why.
                 - {name: READY_TIMEOUT, value: 2m}
+                - {name: MY_JOB_NAME, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}}
               volumeMounts:
                 - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
               # The memory request follows the limit, so a patch needs only one number.

@@ -45,7 +45,7 @@ spec:
           restartPolicy: Always
           # Do not set MY_POD_IP: a sidecar that knows its own address expects DNS to list that address.
           env:
-            # Without GUEST, the group's pods may hand the map to this pod when they stop, and the map is lost when the Job ends.
+            # The group's pods never leave the map to a guest. MY_JOB_NAME makes one too, but only if this pod belongs to a Job.
             - {name: GUEST, value: "true"}
             - {name: CLIENT_PORT, value: "4747"}
             - {name: SERVICE_DNS_NAME, value: my-shop-gossip}
@@ -57,6 +57,7 @@ spec:
             # Your program must not start with an empty map. This time is longer than the startup probe's, so a sidecar that cannot
             # copy the map is restarted instead.
             - {name: READY_TIMEOUT, value: 10m}
+            - {name: MY_JOB_NAME, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}}
           volumeMounts:
             - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
           resources:

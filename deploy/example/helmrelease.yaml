@@ -64,6 +64,8 @@ spec:
                           - {name: DNS_CACHE_TIME, value: 30s}
                           - {name: MY_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
                           - {name: READY_DNS_NAME, value: my-shop-ready.$(MY_POD_NAMESPACE).svc.cluster.local.}
+                          - name: MY_JOB_NAME
+                            valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}
                           - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
                         volumeMounts: [{name: gossip-key, mountPath: /etc/gossip, readOnly: true}]
                         resources: {requests: {cpu: 5m, memory: 32Mi}, limits: {memory: 32Mi}}

@@ -21,7 +21,7 @@ const FIXED_SETTINGS: [(&str, &str); 9] = [
     ("READY_DNS_NAME", ""),
     ("READY_TIMEOUT", ""),
     ("MY_POD_IP", ""),
-    ("GUEST", ""),
+    ("GUEST", "false"),
     ("GOSSIP_KEY_FILE", ""),
     ("GOSSIP_KEY_MODE", ""),
 ];

@@ -123,7 +123,7 @@ impl Config {
             pod_ip: setting("MY_POD_IP").optional_ip()?,
             pod_name: setting("MY_POD_NAME").optional_text(),
             cluster: setting("CLUSTER").cluster_name()?,
-            is_guest: setting("GUEST").boolean()?,
+            is_guest: setting("GUEST").boolean_or_auto()?.unwrap_or(is_set("MY_JOB_NAME")),
             key_file: setting("GOSSIP_KEY_FILE").optional_path(),
             key_mode: setting("GOSSIP_KEY_MODE").key_mode()?,
             is_key_mode_set: is_set("GOSSIP_KEY_MODE"),

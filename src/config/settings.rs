@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 36] = [
+pub const SETTINGS: [Setting; 37] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -102,15 +102,21 @@ pub const SETTINGS: [Setting; 36] = [
                values",
     },
     Setting {
+        name: "MY_JOB_NAME",
+        default: "",
+        help: "name of the Job that this pod belongs to, from its label \
+               batch.kubernetes.io/job-name",
+    },
+    Setting {
         name: "CLUSTER",
         default: "default",
         help: "name of this group of sidecars; sidecars with different names refuse each other",
     },
     Setting {
         name: "GUEST",
-        default: "false",
-        help: "set to true in a Job's pod, so that other sidecars never rely on that pod to \
-               keep the map",
+        default: "auto",
+        help: "true keeps other sidecars from relying on this pod for the map; auto: true with \
+               MY_JOB_NAME",
     },
     Setting {
         name: "GOSSIP_KEY_FILE",

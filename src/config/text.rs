@@ -65,6 +65,16 @@ impl SettingText {
         self.or_invalid(self.value.to_ascii_lowercase().parse().ok(), "true or false")
     }
 
+    /// `None` for `auto`.
+    pub fn boolean_or_auto(self) -> Result<Option<bool>, ConfigError> {
+        if self.value == "auto" {
+            return Ok(None);
+        }
+
+        let boolean = self.value.to_ascii_lowercase().parse().ok();
+        self.or_invalid(boolean, "true or false, or auto").map(Some)
+    }
+
     pub fn port(self) -> Result<u16, ConfigError> {
         let or_off = if self.name == "CLIENT_PORT" { ", or off with CLIENT_SOCKET" } else { "" };
         let expected = format!("a port from 1 to 65535, such as 8080{or_off}");

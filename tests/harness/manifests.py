@@ -112,7 +112,8 @@ def init_container(workload, name="gossip-sidecar"):
 
 def settings_of(workload, namespace="prod"):
     """The sidecar's variables, expanded in their order as the kubelet does it."""
-    fields = {f"metadata.labels['{name}']": value for name, value in pod_of(workload)["metadata"]["labels"].items()}
+    labels = {"batch.kubernetes.io/job-name": ""} | pod_of(workload)["metadata"]["labels"]
+    fields = {f"metadata.labels['{name}']": value for name, value in labels.items()}
     fields |= {"metadata.namespace": namespace, "metadata.name": "pod-1", "status.podIP": "10.0.0.1"}
 
     settings = {}

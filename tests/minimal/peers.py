@@ -67,6 +67,21 @@ def test_a_drain_beside_hanging_peers():
             same("the remaining peer has its last write", staying.get("/map/last"), b"words")
 
 
+def test_a_job_is_a_guest():
+    for job_name, status in [("migrate", 504), ("", 201)]:
+        with Stage(SIDECAR) as stage:
+            ips = [new_ip(), new_ip()]
+            pod = stage.sidecar(ips[0], SERVICE_DNS_NAME=",".join(ips))
+            stage.binary = MINIMAL
+            job = stage.sidecar(ips[1], SERVICE_DNS_NAME=",".join(ips), MY_JOB_NAME=job_name)
+            job.wait_until_ready()
+
+            same(f"with MY_JOB_NAME={job_name}, a write that needs it as a replica", pod.status("PUT", "/map/key?replicas=1"), status)
+            job.put("last", "words")
+            job.stop()
+            same("it hands its own write over", pod.get("/map/last"), b"words")
+
+
 def test_an_idle_node_calls_less_often():
     """Two nodes call a sidecar each. Only the one that has been given SYNC_INTERVAL keeps its pace."""
     with Stage(SIDECAR) as stage:

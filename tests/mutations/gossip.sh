@@ -126,6 +126,8 @@ replacement "the last copy waits for ever" '< self.timeout_ms;' '< 99 * self.tim
 last_copy "the last copy gets only the time of a hand-over" gossip/drain.rs '< self.timeout_ms;' '< self.hand_over_ms;'
 mutation "last copies: the default leaves no time for a replacement" src/config/settings.rs 'default: "25s"' 'default: "5s"' \
     --test core_tests scenarios::last_copies
+mutation "last copies: a Job is no guest unless it is told" src/config/parsed.rs '.unwrap_or(is_set("MY_JOB_NAME"))' '.unwrap_or(false)' \
+    --test core_tests scenarios::last_copies::the_last_pod_does_not_leave
 replacement "every hand-over may take all of the timeout" 'timeout_ms.min(HAND_OVER_MS)' 'timeout_ms.max(HAND_OVER_MS)'
 replacement "a guest breaks its hand-over off" 'if is_still_giving {' 'if is_still_giving && false {'
 replacement "a guest waits for dead peers" '.may_gain_holder();' '.unconfirmed() > 0;'

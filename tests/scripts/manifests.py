@@ -144,10 +144,11 @@ def group_of(documents, name, kind="Deployment"):
         path = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath", "")
         label = re.fullmatch(r"metadata\.labels\['(.*)'\]", path)
         if label:
-            variables[variable["name"]] = labels[label[1]]
+            variables[variable["name"]] = ({"batch.kubernetes.io/job-name": ""} | labels)[label[1]]
         elif "value" in variable:
             expand = lambda found: variables.get(found[1], found[0])
             variables[variable["name"]] = re.sub(r"\$\((\w+)\)", expand, variable["value"])
+    same(f"{name}: the sidecar is told of a Job, and this pod belongs to none", variables.get("MY_JOB_NAME"), "")
     host = variables["SERVICE_DNS_NAME"].split(".")[0]
     same(f"{name}: SERVICE_DNS_NAME is the Service", host, service["metadata"]["name"])
     ready_names = [f"{it['metadata']['name']}.shop.svc.cluster.local." for it in ready_services]
@@ -258,7 +259,7 @@ for path in ["k8s-deploy.yaml", "deploy/plain.yaml"]:
 [job] = load("deploy/encryption/job.yaml")
 guest = job["spec"]["template"]
 same("the Job's pod is a guest and no member", guest["metadata"]["labels"], {"gossip-sidecar/guest-of": "my-shop"})
-need = sizing({variable["name"]: variable["value"] for variable in sidecar(guest["spec"])["env"]})
+need = sizing({variable["name"]: variable.get("value", "") for variable in sidecar(guest["spec"])["env"]})
 same("the Job's memory is what sizing prints with a key", sidecar(guest["spec"])["resources"]["limits"]["memory"], f"{need}Mi")
 
 [timeout] = [it["value"] for it in sidecar(guest["spec"])["env"] if it["name"] == "READY_TIMEOUT"]

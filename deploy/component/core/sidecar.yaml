@@ -77,6 +77,11 @@ spec:
             # becomes ready without peers. The startup probe must allow for this wait.
             - name: DNS_CACHE_TIME
               value: 30s
+            # In a Job's pod this makes the sidecar a guest, to which no pod leaves the map. In any other pod it is empty.
+            - name: MY_JOB_NAME
+              valueFrom:
+                fieldRef:
+                  fieldPath: metadata.labels['batch.kubernetes.io/job-name']
             # To survive a reboot of all nodes, add the component deploy/snapshots.
           resources:
             requests:

@@ -56,6 +56,7 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
     {{- /* Helm would print a large number with an exponent. */}}
     - {name: {{ $name }}, value: {{ ternary (int64 $value) $value (kindIs "float64" $value) | quote }}}
     {{- end }}
+    - {name: MY_JOB_NAME, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}}
   {{- with include "gossip-sidecar.mounts" . }}
   volumeMounts:
     {{- trim . | nindent 4 }}

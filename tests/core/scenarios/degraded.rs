@@ -146,7 +146,7 @@ fn a_pod_that_is_held_back_until_the_serving_one_is_deleted_says_so() {
 #[test]
 fn a_job_that_has_found_no_service_gives_nobody_the_map() {
     let mut simulator = Simulator::new(Settings { nodes: 0, ..settings(1, false) });
-    let job = simulator.visit(Role::Job);
+    let job = simulator.visit(Role::ReplicaJob);
     simulator.run_for(5 * MINUTE_US);
 
     let job = &simulator.nodes[job];
@@ -270,7 +270,7 @@ fn a_pod_that_has_fetched_the_map_does_not_inherit_from_files_that_it_reads_late
 
 #[test]
 fn a_job_that_reaches_only_the_new_pod_does_not_end_its_wait_for_the_old_one() {
-    for role in [Role::Guest, Role::Job] {
+    for role in [Role::Guest, Role::ReplicaJob] {
         let mut simulator = serving(Settings { nodes: 1, ..settings(1, true) });
         let pod = simulator.join();
         let job = simulator.visit(role);

@@ -235,7 +235,7 @@ fn a_pod_without_keys_waits_for_no_replacement() {
 
 #[test]
 fn a_node_that_is_no_pod_of_the_group_waits_for_no_replacement() {
-    for role in [Role::Guest, Role::Job] {
+    for role in [Role::Guest, Role::ReplicaJob] {
         let mut simulator = group_with(&["key"], Settings { nodes: 1, ..Settings::default() });
         let visitor = simulator.visit(role);
         simulator.run_for(SECOND_US);

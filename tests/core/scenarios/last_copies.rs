@@ -250,14 +250,14 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
     let replacements = [Replacement::RollOut, Replacement::Drain, Replacement::AllAtOnce];
     let replacement = replacements[draw.usize(..3)];
     let mut fault = [None, Some(Fault::Partition), Some(Fault::Dns)][draw.usize(..3)];
-    let mut visitor = [None, Some(Role::Guest), Some(Role::Job)][draw.usize(..3)];
+    let mut visitor = [None, Some(Role::Job), Some(Role::ReplicaJob)][draw.usize(..3)];
 
     // A pod that stops before a new one is ready has only its drain for the hand-over. Then a Job
     // must be a guest, and a new pod can notice a loss only if DNS shows the old pod beside it.
     let stops_last_pod_first = replacement == Replacement::AllAtOnce
         || (replacement == Replacement::Drain && old_pods == 1);
     if stops_last_pod_first {
-        visitor = visitor.and(Some(Role::Guest));
+        visitor = visitor.and(Some(Role::Job));
         fault = fault.and(Some(Fault::Partition));
         if fault.is_some() {
             settings.dns_cache_us = 0;
@@ -277,8 +277,8 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
         group.start_job();
     }
 
-    // A Job without the setting offers its copy like any pod, however outdated that is by now.
-    if visitor != Some(Role::Job) && !stops_last_pod_first {
+    // A Job that is no guest offers its copy like any pod, however outdated that is by now.
+    if visitor != Some(Role::ReplicaJob) && !stops_last_pod_first {
         group.run_for(10 * SECOND_US);
         group.simulator.put(0, "during the fault", b"value");
         group.keys.push("during the fault");
@@ -328,7 +328,7 @@ fn boot_site(seed: u64, tally: &mut Tally) {
     }
     simulator.run_for(2 * MINUTE_US);
 
-    let visitor = [None, Some(Role::Guest), Some(Role::Job)][draw.usize(..3)];
+    let visitor = [None, Some(Role::Job), Some(Role::ReplicaJob)][draw.usize(..3)];
     let mut group = Group { disks, ..Group::new(simulator, visitor, draw.fork()) };
     let mut delay_us = |what| {
         if draw_event(&mut draw, tally, what, 2) { draw.u64(..40 * SECOND_US) } else { 0 }
@@ -407,6 +407,25 @@ fn by_default_a_drain_of_the_only_node_keeps_the_map() {
             drain_the_only_node(&mut group);
             assert_eq!(group.pods(), Vec::from_iter(nodes..2 * nodes), "seed {seed}");
             assert!(group.has_keys(), "seed {seed}: {nodes} pods have lost the map");
+        }
+    }
+}
+
+/// The Job ends after the old pod has been told to stop, and before the new one starts.
+#[test]
+fn the_last_pod_does_not_leave_the_map_to_a_job() {
+    for seed in seeds(sized(10, 50)) {
+        for (role, is_kept) in [(Role::Job, true), (Role::ReplicaJob, false)] {
+            let settings = Settings { nodes: 1, ..settings(seed, true) };
+            let mut group = Group::new(serving(settings), None, Rng::with_seed(seed));
+            let node = group.simulator.visit(role);
+            group.run_for(2 * SECOND_US);
+            assert!(group.simulator.nodes[node].has_value("key"), "seed {seed}: no visit");
+
+            let ends_us = group.simulator.now_us() + 3 * SECOND_US;
+            group.jobs.push(Job { node, ends_us, has_written: false });
+            drain_the_only_node(&mut group);
+            assert_eq!(group.has_keys(), is_kept, "seed {seed}: {role:?}");
         }
     }
 }

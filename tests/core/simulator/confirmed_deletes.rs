@@ -1,8 +1,8 @@
 //! DELETEs with `replicas`, and the invariant that *a confirmed DELETE wins*: with right clocks, it
 //! wins over every write that its replicas had before it began, whether it got 204 or 404.
 
+use super::Simulator;
 use super::promises::REPLICAS_TIMEOUT_US;
-use super::{Role, Simulator};
 use gossip_sidecar::internals::core::gossip::ReplicaCount::{self, All, AtLeast, Ready};
 use gossip_sidecar::internals::core::gossip::{Deletion, Replication};
 use gossip_sidecar::internals::core::store::{Entry, UNOBSERVED, Version};
@@ -150,7 +150,7 @@ impl Simulator {
             All => self.check_replicas_all(node, key, &rid),
             Ready => self.check_replicas_ready(node, key, &rid),
             AtLeast(count) => {
-                rid.retain(|&other| other != node && self.nodes[other].role != Role::Guest);
+                rid.retain(|&other| other != node && !self.nodes[other].role.is_guest());
                 let dead = self.recent_deaths(node).count();
                 assert!(rid.len() + dead >= count, "node {node}: only {rid:?} are rid of {key}");
             }

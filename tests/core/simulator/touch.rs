@@ -3,7 +3,7 @@
 //! The simulator knows which nodes are guests, and what DNS has really answered. From that alone it
 //! tells when a pod must say that it is isolated, and when the pod may purge a tombstone.
 
-use super::{Role, Simulator, node_at};
+use super::{Simulator, node_at};
 use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -29,7 +29,7 @@ pub(super) struct Touch {
 
 impl Simulator {
     pub(super) fn note_touch(&mut self, node: usize, peer: SocketAddr, summary: &Summary) {
-        let is_guest = self.nodes[node_at(peer)].role == Role::Guest;
+        let is_guest = self.nodes[node_at(peer)].role.is_guest();
         let members = &self.nodes[node].state.members;
         let may_be_job = !members.is_listed(peer) && members.has_only_joined(peer);
         if let Some(id) = summary.claimed.node.filter(|_| !is_guest && !may_be_job) {
@@ -61,7 +61,7 @@ impl Simulator {
         for (&peer, &(id, answered_ms)) in &process.life.touch.answers {
             let pod = &self.nodes[peer];
             let is_recent = self.uptime_ms(node) < answered_ms + BINDS_FOR_MS;
-            if process.role == Role::Guest {
+            if process.role.is_guest() {
                 ttl_ms = ttl_ms.min(pod.limits.tombstone_ttl_ms);
             } else if is_recent && pod.store.node() == id && !pod.store.is_draining() {
                 ttl_ms = ttl_ms.max(pod.limits.tombstone_ttl_ms);

@@ -25,6 +25,27 @@ fn a_guest_takes_and_gives_writes_but_no_replica_or_drain_counts_it() {
     assert!(pod.log().contains("exiting after DRAIN_TIMEOUT"), "{}", pod.log());
 }
 
+#[test]
+fn the_name_of_a_job_makes_a_guest_unless_the_setting_overrules_it() {
+    for (job, guest, is_guest) in [
+        ("migrate", "", true),
+        ("migrate", "auto", true),
+        ("migrate", "false", false),
+        ("", "", false),
+        ("", "true", true),
+    ] {
+        let addresses = Cluster::addresses(2);
+        let pod = addresses.start(0, &[]);
+        let other = addresses.start(1, &[("MY_JOB_NAME", job), ("GUEST", guest)]);
+        other.wait_until_ready();
+
+        let (wait, status) = if is_guest { ("500ms", 504) } else { ("1m", 201) };
+        let response = pod.request("PUT", &format!("/map/key?replicas=1&wait={wait}"), b"value");
+        assert_eq!(response.status, status, "MY_JOB_NAME={job} GUEST={guest}");
+        other.wait_for("key", "value");
+    }
+}
+
 /// As after the roll-out of a single replica, if the Job's pod gets the address that DNS still has.
 #[test]
 fn a_guest_that_finds_only_itself_in_dns_stays_unready_and_says_why() {

@@ -59,6 +59,7 @@ fn it_has_no_peers_whatever_the_settings_say() {
         ("PEER_PORT", &peer_port),
         ("MY_POD_IP", "127.0.0.2"),
         ("GUEST", "true"),
+        ("MY_JOB_NAME", "tests"),
         ("GOSSIP_KEY_FILE", "/no/such/file"),
         ("READY_TIMEOUT", "1h"),
         ("DRAIN_TIMEOUT", "1h"),

@@ -60,8 +60,9 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 30] = [
 ];
 
 /// The settings that have no invalid values: names and paths.
-const FREE_TEXT_SETTINGS: [&str; 8] = [
+const FREE_TEXT_SETTINGS: [&str; 9] = [
     "MY_POD_NAME",
+    "MY_JOB_NAME",
     "GOSSIP_KEY_FILE",
     "API_TOKEN_FILE",
     "API_READ_TOKEN_FILE",

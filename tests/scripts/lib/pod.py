@@ -76,6 +76,7 @@ def main(name, namespace, ip):
     (pod,) = (it["spec"]["template"]["spec"] for it in documents if it and it["kind"] == "Deployment")
     (sidecar,) = pod["initContainers"]
     fields = {"status.podIP": ip, "metadata.name": name, "metadata.namespace": namespace}
+    fields["metadata.labels['batch.kubernetes.io/job-name']"] = ""
     print(*security_flags(pod["securityContext"], sidecar["securityContext"]), sep="\n")
     print(*resource_flags(sidecar["resources"]), sep="\n")
     for variable, value in environment(sidecar["env"], fields).items():

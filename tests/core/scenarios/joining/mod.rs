@@ -94,7 +94,7 @@ fn scale(group: &mut Group, replicas: usize) {
 
 /// A Job comes and is killed. With `MY_POD_IP` and without `GUEST`, it looks like a new pod.
 fn run_job(group: &mut Group) {
-    let role = [Role::Guest, Role::Job, Role::Pod][group.draw.usize(..3)];
+    let role = [Role::Guest, Role::ReplicaJob, Role::Pod][group.draw.usize(..3)];
     let pods: Vec<usize> = group.simulator.live().collect();
     let job = group.simulator.visit(role);
     group.count("guests", role == Role::Guest);
