@@ -57,6 +57,8 @@ spec:
             # copy the map is restarted instead.
             - {name: READY_TIMEOUT, value: 10m}
             - {name: MY_JOB_NAME, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}}
+            # With this, the sidecar refuses a copy of the group in another namespace.
+            - {name: MY_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
           resources:
             requests:
               cpu: 5m

@@ -82,6 +82,8 @@ spec:
                 # After this time the export starts even without the map, so that it can fail and say why.
                 - {name: READY_TIMEOUT, value: 2m}
                 - {name: MY_JOB_NAME, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}}
+                # With this, the sidecar refuses a copy of the group in another namespace.
+                - {name: MY_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
               volumeMounts:
                 - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
               # The memory request follows the limit, so a patch needs only one number.

@@ -78,6 +78,7 @@ impl Scene {
 fn params(is_isolated: bool) -> ExchangeParams {
     ExchangeParams {
         cluster: "default".into(),
+        namespaces: vec!["prod".into()],
         uptime_ms: 0,
         is_isolated,
         confirmed_up_to: Some(Version::new(Timestamp::END_OF_TIME, 0, 0)),

@@ -3,6 +3,7 @@
 mod settings;
 mod parsed;
 mod text;
+mod namespaces;
 mod warnings;
 
 pub use parsed::{Config, MAX_HTTP_THREADS};

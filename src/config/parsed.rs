@@ -1,6 +1,7 @@
 //! [`Config`]: all settings, parsed into their types, and the checks that refuse unsafe or
 //! conflicting combinations of settings.
 
+use super::namespaces::namespaces_of;
 use super::settings::{Lookup, is_service_link};
 use super::text::{ConfigError, Host, KeyMode, SettingText};
 use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
@@ -52,6 +53,8 @@ pub struct Config {
     /// Where to look for peers: `SERVICE_DNS_NAME`.
     pub service: Vec<Host>,
     pub is_service_set: bool,
+    /// The namespaces of `service`. Empty if they are unknown.
+    pub namespaces: Vec<Box<str>>,
     /// Where to look for the pods that are serving: `READY_DNS_NAME`. Empty if it is unset.
     pub ready_service: Vec<Host>,
     /// How long DNS caches an answer.
@@ -103,6 +106,8 @@ impl Config {
         let setting = |name| SettingText::new(name, lookup);
         let is_set = |name| setting(name).is_set;
         let peer_port = setting("PEER_PORT").port()?;
+        let service = setting("SERVICE_DNS_NAME").hosts(peer_port)?;
+        let pod_namespace = setting("MY_POD_NAMESPACE").optional_text();
 
         Ok(Self {
             client_addresses: client_addresses(lookup)?,
@@ -116,7 +121,8 @@ impl Config {
 
             peer_bind_addresses: setting("PEER_BIND").ips_with_port(peer_port)?,
             is_solitary: false,
-            service: setting("SERVICE_DNS_NAME").hosts(peer_port)?,
+            namespaces: namespaces_of(&service, pod_namespace.as_deref()),
+            service,
             is_service_set: is_set("SERVICE_DNS_NAME"),
             ready_service: setting("READY_DNS_NAME").hosts(peer_port)?,
             dns_cache_time: setting("DNS_CACHE_TIME").duration(Duration::ZERO, HOUR)?,

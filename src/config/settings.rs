@@ -11,7 +11,7 @@ pub struct Setting {
 }
 
 /// All settings, in the order in which `--help` lists them.
-pub const SETTINGS: [Setting; 37] = [
+pub const SETTINGS: [Setting; 38] = [
     // The application's side: the HTTP API.
     Setting {
         name: "CLIENT_PORT",
@@ -100,6 +100,12 @@ pub const SETTINGS: [Setting; 37] = [
         default: "",
         help: "name of this pod, shown in /stats, on the status page and as the writer of its \
                values",
+    },
+    Setting {
+        name: "MY_POD_NAMESPACE",
+        default: "",
+        help: "namespace of this pod, and so of a short SERVICE_DNS_NAME; other namespaces are \
+               refused",
     },
     Setting {
         name: "MY_JOB_NAME",

@@ -11,7 +11,9 @@ use super::state::{Node, wall_time};
 use super::warnings::{describe_missing_keys, describe_offset, describe_proxy};
 use crate::api::problems::{POLICY_ADVICE, Problem, ProblemKind, ProblemList};
 use crate::api::room;
-use crate::core::gossip::{CLOCK_WARNING_MS, ClockFault, GossipState, HoldCause, Member, Members};
+use crate::core::gossip::{
+    CLOCK_WARNING_MS, ClockFault, FailureKind, GossipState, HoldCause, Member, Members,
+};
 use crate::sys::sync::lock;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -240,13 +242,32 @@ impl Inspection<'_> {
     fn refused(&self) -> Option<Symptom> {
         let blocks_readiness = self.state.lifecycle.is_refused(self.members);
         if !blocks_readiness {
-            return self.failing_peers("refused by", is_refusing);
+            let for_namespace = self.refused_for_namespace();
+            return for_namespace.or_else(|| self.failing_peers("refused by", is_refusing));
         }
 
         // A refusal that blocks readiness gets no grace period: the roll-out is stuck, and the
         // startup probe would end the process before that period was over.
         let refusing = self.members.all().iter().filter(|member| is_refusing(member));
         Some(Symptom::Problem(format!("not ready, since refused by {}", describe(refusing))))
+    }
+
+    /// A listed peer of another namespace has a stale address, which is no problem. If it stays
+    /// listed, its settings or ours are wrong.
+    fn refused_for_namespace(&self) -> Option<Symptom> {
+        let Symptom::Problem(seen) = self.failing_peers("refused by", is_of_other_namespace)?
+        else {
+            return None;
+        };
+
+        let namespaces = self.node.config.namespaces.join(", ");
+        let remedy = "give SERVICE_DNS_NAME the real name of the group's Service in every pod, as \
+                      NAME.NAMESPACE.svc.cluster.local. and not that of an ExternalName Service; \
+                      if the peer belongs to another group, let the Service stop listing it";
+        Some(Symptom::Special {
+            seen: format!("{seen}, while this pod looks in {namespaces}"),
+            remedy: remedy.to_owned(),
+        })
     }
 
     fn keys_missing(&self) -> Option<Symptom> {
@@ -392,9 +413,15 @@ fn join_names(names: &[String]) -> String {
 
 fn is_refusing(member: &Member) -> bool {
     let is_incompatible = member.health.refused_at_ms().is_some();
-    let has_refused_last_exchange =
-        member.health.failing().is_some_and(|streak| streak.latest.is_refusal);
-    is_incompatible || has_refused_last_exchange
+    is_incompatible || latest_failure(member).is_some_and(|kind| kind != FailureKind::NoAnswer)
+}
+
+fn is_of_other_namespace(member: &Member) -> bool {
+    latest_failure(member) == Some(FailureKind::OtherNamespace)
+}
+
+fn latest_failure(member: &Member) -> Option<FailureKind> {
+    member.health.failing().map(|streak| streak.latest.kind)
 }
 
 /// The addresses of the peers, followed by the latest error of the first peer that has one.

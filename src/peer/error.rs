@@ -1,5 +1,6 @@
 //! Why an exchange with a peer has failed.
 
+use crate::core::gossip::FailureKind;
 use crate::core::wire::Refusal;
 use std::fmt;
 use std::io::{self, ErrorKind};
@@ -27,10 +28,12 @@ impl ExchangeError {
         }
     }
 
-    /// Whether the peer is running, but its protocol, cluster or keys differ from ours.
-    pub fn is_refusal(&self) -> bool {
-        self.is_incompatible()
-            || matches!(self, Self::Refused(Refusal::Cluster) | Self::Encryption(_))
+    pub fn kind(&self) -> FailureKind {
+        match self {
+            Self::Refused(refusal) => FailureKind::of(*refusal),
+            Self::Grammar(_) | Self::Encryption(_) => FailureKind::Refused,
+            Self::Io(_) | Self::Closed => FailureKind::NoAnswer,
+        }
     }
 
     /// Whether the peer closed the connection without a refusal.

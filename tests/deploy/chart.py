@@ -53,10 +53,10 @@ OWN_VALUES = {
 }
 
 # With those that the chart derives.
-OWN_SETTINGS = {*OWN_VALUES, "MY_POD_IP", "MY_POD_NAME", "MY_JOB_NAME"}
+OWN_SETTINGS = {*OWN_VALUES, "MY_POD_IP", "MY_POD_NAME", "MY_POD_NAMESPACE", "MY_JOB_NAME"}
 
 # Variables that only Kubernetes reads, to put the names in DNS together.
-PARTS_OF_NAMES = {"MY_POD_NAMESPACE", "MY_POD_SERVICE", "MY_POD_READY_SERVICE", "GOSSIP_SERVICE"}
+PARTS_OF_NAMES = {"MY_POD_SERVICE", "MY_POD_READY_SERVICE", "GOSSIP_SERVICE"}
 
 # Each with what the error has to name.
 MISTAKES = [

@@ -13,7 +13,7 @@ from harness.report import check, eventually, same
 from harness.sidecar import new_ip
 from harness.stage import Stage
 from harness.wait import until
-from programs import MINIMAL, MINIMAL_WITH_GLIBC
+from programs import MINIMAL, MINIMAL_WITH_GLIBC, SIDECAR
 
 NO_ERROR, SERVER_FAILURE, NO_SUCH_NAME = 0, 2, 3
 TYPE_A = 1
@@ -154,6 +154,25 @@ def test_the_last_copy_waits_for_a_late_replacement():
         replacement.wait_until_ready()
         same("a late replacement gets the map", replacement.get("/map/last"), b"words")
         same("the old pod exits in order", old.process.wait(), 0)
+
+
+def test_namespaces_never_merge():
+    for caller_binary, responder_binary in [(MINIMAL, SIDECAR), (SIDECAR, MINIMAL)]:
+        with Stage(responder_binary) as stage:
+            ip = new_ip()
+            name = new_name([ip])
+            prod = stage.sidecar(ip, SERVICE_DNS_NAME=f"{name}.prod.svc.test.", READY_TIMEOUT="0s")
+            prod.put("flag", "prod")
+
+            stage.binary = caller_binary
+            dev = stage.sidecar(new_ip(), SERVICE_DNS_NAME=f"{name}.dev.svc.test.", READY_TIMEOUT="3s")
+            dev.put("flag", "dev")
+            dev.wait_until_ready()
+            same("each namespace keeps its value", [prod.get("/map/flag"), dev.get("/map/flag")], [b"prod", b"dev"])
+
+            visitor = stage.sidecar(new_ip(), SERVICE_DNS_NAME=f"{name}.prod.svc.test.", MY_POD_NAMESPACE="dev", READY_TIMEOUT="1m")
+            visitor.wait_until_ready()
+            same("a caller that names the group's Service is served", visitor.get("/map/flag"), b"prod")
 
 
 def test_an_idle_pod_asks_rarely():

@@ -134,3 +134,9 @@ previous "the ephemeral flag is lost" 'Some(_) => record.with_ephemeral(true),' 
 previous "the expiry of a deleted value is lost" 'if flag.is_some() &&' 'if false &&'
 previous "an expired record gets no answer" 'if self.has_sent_expired {' 'if false {'
 previous "a connection brings no map status" 'if !is_link &&' 'if false && !is_link &&'
+mutation "two namespaces merge their maps" src/core/exchange/mod.rs \
+    'self.params.is_other_namespace(theirs)' 'self.params.is_other_namespace(theirs) && false' --test core_tests scenarios::namespaces
+mutation "a node without push keeps its namespaces to itself" src/core/exchange/mod.rs \
+    '*push != PushSupport::Agreed' '*push == PushSupport::Offered' --test core_tests exchange::refusals
+mutation "a node that knows no namespace refuses its group" src/core/exchange/params.rs \
+    '!self.namespaces.is_empty() && ' '' --test core_tests exchange::refusals

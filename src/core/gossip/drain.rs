@@ -183,6 +183,7 @@ mod tests {
 
             let settings = NodeSettings {
                 cluster: "default".into(),
+                namespaces: Vec::new(),
                 pod_name: None,
                 tombstone_ttl_ms: limits.tombstone_ttl_ms,
                 ready_timeout: ReadyTimeout::Extensible(10_000),

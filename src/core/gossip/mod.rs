@@ -26,10 +26,10 @@ pub use lifecycle::{
     MAX_DEGRADED_MS, MAX_FORMER_IDS, MAX_FROZEN_MS, NodeSettings, Now, Ready, ReadyTimeout, Rejoin,
 };
 pub use membership::{
-    Awaited, CLOCK_WARNING_MS, ClockFault, Deletion, Discovery, Environment, Failure, LargerPod,
-    Member, Members, NameKind, Process, ReplicaAcks, ReplicaCount, Replication, Resolution,
-    SETTLED_MS, SyncPoint, Transition, Transitions, USUAL_CACHE_MS, answer_about_peers, dns_lag_ms,
-    group, is_own_address,
+    Awaited, CLOCK_WARNING_MS, ClockFault, Deletion, Discovery, Environment, Failure, FailureKind,
+    LargerPod, Member, Members, NameKind, Process, ReplicaAcks, ReplicaCount, Replication,
+    Resolution, SETTLED_MS, SyncPoint, Transition, Transitions, USUAL_CACHE_MS, answer_about_peers,
+    dns_lag_ms, group, is_own_address,
 };
 pub use schedule::{Action, Event, MAX_OPENED, Outcome, Scheduler, SyncDemand, TokenBucket};
 pub use state::{CallEffects, GossipState};

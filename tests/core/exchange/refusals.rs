@@ -2,7 +2,7 @@
 
 use super::{hello, turn};
 use crate::support::{FRESH, WALL, call, contents, member, store, store_with, value, values};
-use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next};
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next, PushSupport};
 use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Timestamp, Version};
 use gossip_sidecar::internals::core::wire::{MAX_LINE_BYTES, Message, ReadError, Refusal};
 
@@ -47,6 +47,52 @@ fn another_cluster_and_our_own_node_id_are_refused_at_the_hello() {
 
     let mut responder = Exchange::respond(member());
     assert_eq!(responder.receive(&mut ours, hello(1), FRESH, WALL), Err(Refusal::OwnAddress));
+}
+
+fn looking_in(namespaces: &[&str], push: PushSupport) -> ExchangeParams {
+    let namespaces = namespaces.iter().copied().map(Box::from).collect();
+    ExchangeParams { namespaces, push, ..member() }
+}
+
+/// The first turn of a node that has just written a key.
+fn first_turn(params: ExchangeParams) -> Vec<u8> {
+    let mut theirs = store(2);
+    let _ = theirs.put("key", [1].into(), None, WALL);
+    call(params, &mut theirs, WALL).reply(&mut theirs).bytes
+}
+
+#[test]
+fn a_caller_that_shares_no_namespace_is_refused_before_its_first_record() {
+    for (of_caller, of_responder, is_refused) in [
+        (&["dev"][..], &["prod"][..], true),
+        (&["dev", "test"], &["prod", "live"], true),
+        (&["prod"], &["prod"], false),
+        (&["dev", "prod"], &["live", "prod"], false),
+        (&[], &["prod"], false),
+        (&["dev"], &[], false),
+    ] {
+        for push in [PushSupport::None, PushSupport::Offered] {
+            let mut input = &first_turn(looking_in(of_caller, push))[..];
+            let mut ours = store(1);
+            let mut responder = Exchange::respond(looking_in(of_responder, push));
+
+            let mut next = Ok(Next::Listen);
+            while next == Ok(Next::Listen) {
+                next =
+                    responder.receive(&mut ours, Message::read(&mut input).unwrap(), FRESH, WALL);
+            }
+
+            let expected = if is_refused { Err(Refusal::Namespace) } else { Ok(Next::Speak) };
+            assert_eq!(next, expected, "{of_caller:?} calls {of_responder:?}");
+            assert_eq!(contents(&ours).is_empty(), is_refused);
+        }
+    }
+}
+
+#[test]
+fn namespaces_cost_no_byte_on_a_link() {
+    let on_link = |namespaces| first_turn(looking_in(namespaces, PushSupport::Agreed));
+    assert_eq!(on_link(&["prod"]), on_link(&[]));
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn the_text_of_each_message_is_pinned() {
     children[15] = Some(u32::MAX);
     let leaf = 0x00a1_c0ff_ee01_2345;
     let bucket = Bucket::of(leaf, 3);
-    let pins: [(Message, &[u8]); 52] = [
+    let pins: [(Message, &[u8]); 54] = [
         (Message::Hello(hello), b"hello 2 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
         (Message::Starting, b"starting\n"),
         (Message::Draining, b"draining\n"),
@@ -51,6 +51,10 @@ fn the_text_of_each_message_is_pinned() {
         ),
         (Message::Extension(Extension::Push(0)), b"?news 0\n"),
         (Message::Extension(Extension::Name("shop-1".into())), b"?name shop-1\n"),
+        (
+            Message::Extension(Extension::Namespaces(vec!["prod".into(), "eu-1".into()])),
+            b"?namespaces prod eu-1\n",
+        ),
         (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
         (Message::Extension(Extension::Map(MapStatus::Starting)), b"?map starting\n"),
         (Message::Extension(Extension::Map(MapStatus::Unread)), b"?map unread\n"),
@@ -127,6 +131,7 @@ fn the_text_of_each_message_is_pinned() {
             b"done 5e6f7a8b -20000 16\n",
         ),
         (Message::Refuse(Refusal::Cluster), b"refuse cluster\n"),
+        (Message::Refuse(Refusal::Namespace), b"refuse namespace\n"),
         (Message::Refuse(Refusal::OwnAddress), b"refuse own-address\n"),
         (Message::Refuse(Refusal::Busy), b"refuse busy\n"),
         (Message::Refuse(Refusal::Grammar), b"refuse grammar\n"),

@@ -3,6 +3,7 @@
 mod convergence;
 pub mod push;
 mod conflicts;
+mod namespaces;
 mod newcomers;
 mod load_balancer;
 mod drain;

@@ -71,7 +71,7 @@ fn near_misses_of_settings_are_reported_without_their_values() {
         ("GOSSIP_SIDECAR_CLUSTER", "CLUSTER"),
         ("log-level", "LOG_LEVEL"),
     ];
-    let unrelated = ["MY_POD_NAMESPACE", "MY_NODE_NAME", "GOSSIP_SERVICE", "CLIENT_ID", "PATH"];
+    let unrelated = ["MY_POD_SERVICE", "MY_NODE_NAME", "GOSSIP_SERVICE", "CLIENT_ID", "PATH"];
     let names = misses.iter().map(|(name, _)| *name).chain(unrelated);
     let mut environment: Vec<(&str, &str)> = names.map(|name| (name, KEY)).collect();
     let service_link = ("PEERS_PORT", "tcp://10.0.0.1:80");

@@ -60,8 +60,9 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 30] = [
 ];
 
 /// The settings that have no invalid values: names and paths.
-const FREE_TEXT_SETTINGS: [&str; 9] = [
+const FREE_TEXT_SETTINGS: [&str; 10] = [
     "MY_POD_NAME",
+    "MY_POD_NAMESPACE",
     "MY_JOB_NAME",
     "GOSSIP_KEY_FILE",
     "API_TOKEN_FILE",

@@ -3,6 +3,8 @@
 //! Only our own calls decide whether a peer is failing. Unlike in SWIM, there are no indirect
 //! probes.
 
+use crate::core::wire::Refusal;
+
 /// An address counts as dead after this many failures in a row.
 const DEAD_AFTER_FAILURES: u32 = 3;
 
@@ -44,8 +46,28 @@ pub struct FailureStreak {
 #[derive(Clone, Default, Debug)]
 pub struct Failure {
     pub reason: String,
-    /// Whether a sidecar is there, but has another cluster name, key or protocol.
-    pub is_refusal: bool,
+    pub kind: FailureKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum FailureKind {
+    /// Nothing suggests that the two sides' settings are at fault.
+    #[default]
+    NoAnswer,
+    /// A sidecar is there, but has another cluster name, key or protocol.
+    Refused,
+    /// A sidecar is there, but looks for its group in other namespaces.
+    OtherNamespace,
+}
+
+impl FailureKind {
+    pub fn of(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Protocol | Refusal::Grammar | Refusal::Cluster => Self::Refused,
+            Refusal::Namespace => Self::OtherNamespace,
+            Refusal::OwnAddress | Refusal::Busy => Self::NoAnswer,
+        }
+    }
 }
 
 impl Health {
