@@ -110,8 +110,11 @@ fn describe_option(option: &CommandOption) -> String {
 fn describe_settings() -> String {
     let mut text = String::new();
     for setting in &SETTINGS {
-        let default = if setting.default.is_empty() { "none" } else { setting.default };
-        writeln!(text, "  {:<17} {} [{default}]", setting.name, setting.help);
+        let line = format!("  {:<17} {}", setting.name, setting.help);
+        match setting.default {
+            "" => writeln!(text, "{line}"),
+            default => writeln!(text, "{line} [{default}]"),
+        };
     }
     text
 }

@@ -2,7 +2,7 @@
 //! conflicting combinations of settings.
 
 use super::namespaces::namespaces_of;
-use super::settings::{Lookup, is_service_link};
+use super::settings::Lookup;
 use super::text::{ConfigError, Host, KeyMode, SettingText};
 use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use crate::sys::listeners::covers;
@@ -16,9 +16,12 @@ const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
 pub const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// The pause between saves of short-lived keys, unless `SNAPSHOT_INTERVAL` is set. This is not the
-/// setting's default: a value that is set delays all other changes too.
-const SHORT_LIVED_SAVE_INTERVAL: Duration = Duration::from_secs(30);
+/// The time between rounds with `SYNC_INTERVAL=auto`, while the map is not idle.
+const AUTO_SYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The name that is looked up without `SERVICE_DNS_NAME`. Unlike a name that the user gives, it is
+/// no sign that there is a group.
+const GUESSED_SERVICE: &str = "gossip-sidecar";
 
 const TIB: u64 = 1 << 40;
 
@@ -29,9 +32,7 @@ pub const MAX_HTTP_THREADS: usize = 4;
 const MIN_RESPONSE_BYTES: usize = 64 * 1024;
 
 /// The parsed settings. [`SETTINGS`](super::SETTINGS) explains each of them.
-///
-/// A few settings act differently when the user sets them, even to their default. A flag beside
-/// such a setting records whether the user did.
+/// `None` stands for an empty setting, or for `auto`.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Where the HTTP API listens: `CLIENT_BIND` with `CLIENT_PORT`. Empty only if there is a
@@ -66,9 +67,8 @@ pub struct Config {
     pub key_file: Option<PathBuf>,
     pub key_mode: KeyMode,
     is_key_mode_set: bool,
-    pub sync_interval: Duration,
-    /// If unset, the interval grows while the map is idle.
-    pub is_sync_interval_set: bool,
+    /// With `auto`, the interval grows while the map is idle.
+    pub sync_interval: Option<Duration>,
 
     pub max_key_bytes: usize,
     pub max_value_bytes: usize,
@@ -79,14 +79,12 @@ pub struct Config {
     pub defaults_dir: Option<PathBuf>,
     pub flags_prefix: String,
     pub snapshot_file: Option<PathBuf>,
-    pub snapshot_interval: Duration,
-    /// If unset, only short-lived keys wait for the interval, and other changes are saved sooner.
-    pub is_snapshot_interval_set: bool,
+    /// With `auto`, only short-lived keys wait long, and other changes are saved soon.
+    pub snapshot_interval: Option<Duration>,
 
     pub tombstone_ttl: Duration,
-    pub ready_timeout: Duration,
-    /// If unset, a pod waits longer while its peers refuse it, DNS omits it or others serve.
-    pub is_ready_timeout_set: bool,
+    /// With `auto`, a pod waits longer while its peers refuse it, DNS omits it or others serve.
+    pub ready_timeout: Option<Duration>,
     pub drain_timeout: Duration,
     pub log_level: log::LevelFilter,
     pub log_format: LogFormat,
@@ -95,18 +93,17 @@ pub struct Config {
 }
 
 impl Config {
-    /// Parses the texts that `lookup` returns by setting name. An empty text counts as unset.
+    /// Parses the texts that `lookup` returns by setting name. An empty text counts as unset, and
+    /// so does the setting's default.
     pub fn new(lookup: impl Fn(&str) -> Option<String>) -> Result<Self, ConfigError> {
-        Self::parse(&|name| {
-            lookup(name).filter(|text| !text.is_empty() && !is_service_link(name, text))
-        })
+        Self::parse(&lookup)
     }
 
     fn parse(lookup: Lookup<'_>) -> Result<Self, ConfigError> {
         let setting = |name| SettingText::new(name, lookup);
         let is_set = |name| setting(name).is_set;
         let peer_port = setting("PEER_PORT").port()?;
-        let service = setting("SERVICE_DNS_NAME").hosts(peer_port)?;
+        let service = setting("SERVICE_DNS_NAME").or(GUESSED_SERVICE).hosts(peer_port)?;
         let pod_namespace = setting("MY_POD_NAMESPACE").optional_text();
 
         Ok(Self {
@@ -131,28 +128,35 @@ impl Config {
             cluster: setting("CLUSTER").cluster_name()?,
             is_guest: setting("GUEST").boolean_or_auto()?.unwrap_or(is_set("MY_JOB_NAME")),
             key_file: setting("GOSSIP_KEY_FILE").optional_path(),
-            key_mode: setting("GOSSIP_KEY_MODE").key_mode()?,
+            key_mode: setting("GOSSIP_KEY_MODE").or(KeyMode::Require.name()).key_mode()?,
             is_key_mode_set: is_set("GOSSIP_KEY_MODE"),
-            sync_interval: setting("SYNC_INTERVAL").duration(SHORTEST_INTERVAL, HOUR)?,
-            is_sync_interval_set: is_set("SYNC_INTERVAL"),
+            sync_interval: setting("SYNC_INTERVAL").duration_or_auto(
+                SHORTEST_INTERVAL,
+                HOUR,
+                "1s",
+            )?,
 
             max_key_bytes: setting("MAX_KEY_BYTES").size(MAX_KEY_BYTES as u64)? as usize,
             max_value_bytes: setting("MAX_VALUE_BYTES").size(MAX_VALUE_BYTES as u64)? as usize,
             max_store_bytes: setting("MAX_STORE_BYTES").size(TIB)?,
-            max_connections: setting("MAX_CONNECTIONS").optional_count(1_000_000, 1000)?,
-            http_threads: setting("HTTP_THREADS").optional_count(MAX_HTTP_THREADS as u64, 2)?,
+            max_connections: setting("MAX_CONNECTIONS").count_or_auto(1_000_000, 1000)?,
+            http_threads: setting("HTTP_THREADS").count_or_auto(MAX_HTTP_THREADS as u64, 2)?,
 
             defaults_dir: setting("DEFAULTS_DIR").optional_path(),
             flags_prefix: setting("FLAGS_PREFIX").value,
             snapshot_file: setting("SNAPSHOT_FILE").optional_path(),
-            snapshot_interval: setting("SNAPSHOT_INTERVAL")
-                .optional_duration(SHORTEST_INTERVAL, DAY)?
-                .unwrap_or(SHORT_LIVED_SAVE_INTERVAL),
-            is_snapshot_interval_set: is_set("SNAPSHOT_INTERVAL"),
+            snapshot_interval: setting("SNAPSHOT_INTERVAL").duration_or_auto(
+                SHORTEST_INTERVAL,
+                DAY,
+                "1s",
+            )?,
 
             tombstone_ttl: setting("TOMBSTONE_TTL").duration(SECOND, 366 * DAY)?,
-            ready_timeout: setting("READY_TIMEOUT").duration(Duration::ZERO, HOUR)?,
-            is_ready_timeout_set: is_set("READY_TIMEOUT"),
+            ready_timeout: setting("READY_TIMEOUT").duration_or_auto(
+                Duration::ZERO,
+                HOUR,
+                "10s",
+            )?,
             drain_timeout: setting("DRAIN_TIMEOUT").duration(Duration::ZERO, HOUR)?,
             log_level: setting("LOG_LEVEL").log_level()?,
             log_format: setting("GOSSIP_LOG_FORMAT").log_format()?,
@@ -163,6 +167,11 @@ impl Config {
     /// The size limit for responses in JSON or with several keys. A single raw value has no limit.
     pub fn max_response_bytes(&self) -> usize {
         (2 * self.max_value_bytes).max(MIN_RESPONSE_BYTES)
+    }
+
+    /// The average time between two rounds while the map is not idle.
+    pub fn busy_sync_interval(&self) -> Duration {
+        self.sync_interval.unwrap_or(AUTO_SYNC_INTERVAL)
     }
 
     /// Whether a setting says that there are other sidecars to find.
@@ -250,7 +259,7 @@ impl Config {
 /// The TCP addresses of the HTTP API. `CLIENT_PORT=off` is valid only beside a Unix socket.
 fn client_addresses(lookup: Lookup<'_>) -> Result<Vec<SocketAddr>, ConfigError> {
     let port = SettingText::new("CLIENT_PORT", lookup);
-    if port.value == "off" && lookup("CLIENT_SOCKET").is_some() {
+    if port.value == "off" && SettingText::new("CLIENT_SOCKET", lookup).is_set {
         return Ok(Vec::new());
     }
 

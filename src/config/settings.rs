@@ -5,9 +5,18 @@
 /// An environment variable that configures the sidecar. Each is also a command-line [`flag`].
 pub struct Setting {
     pub name: &'static str,
-    /// The default, as a user would write it. Empty if there is none.
+    /// The default, as a user would write it. It is `auto` if the sidecar then decides for itself,
+    /// in a way that no other value can ask for.
     pub default: &'static str,
     pub help: &'static str,
+}
+
+impl Setting {
+    /// Whether this text of the user's counts as setting the variable. The default never does, so
+    /// that copying it from the manual changes nothing.
+    pub fn is_set_by(&self, text: &str) -> bool {
+        !text.is_empty() && text != self.default && !is_service_link(self.name, text)
+    }
 }
 
 /// All settings, in the order in which `--help` lists them.
@@ -75,8 +84,9 @@ pub const SETTINGS: [Setting; 38] = [
     },
     Setting {
         name: "SERVICE_DNS_NAME",
-        default: "gossip-sidecar",
-        help: "where to find peers: a headless Service, IP address or HOST:PORT; comma-separated",
+        default: "",
+        help: "comma-separated headless Services, IP addresses or HOST:PORT of peers; empty tries \
+               gossip-sidecar",
     },
     Setting {
         name: "READY_DNS_NAME",
@@ -132,14 +142,14 @@ pub const SETTINGS: [Setting; 38] = [
     },
     Setting {
         name: "GOSSIP_KEY_MODE",
-        default: "require",
-        help: "accept: call peers unencrypted; send: call encrypted; require: also refuse plain \
-               calls",
+        default: "auto",
+        help: "accept: call peers unencrypted; send: call encrypted; require, auto: also refuse \
+               plain calls",
     },
     Setting {
         name: "SYNC_INTERVAL",
-        default: "1s",
-        help: "average time between anti-entropy rounds; if unset, it grows to 30 s while the map \
+        default: "auto",
+        help: "average time between anti-entropy rounds; auto: 1 s, growing to 30 s while the map \
                is idle",
     },
     // Limits.
@@ -161,15 +171,13 @@ pub const SETTINGS: [Setting; 38] = [
     },
     Setting {
         name: "MAX_CONNECTIONS",
-        default: "",
-        help: "limit on client connections; further clients wait; if unset, as many as memory \
-               allows",
+        default: "auto",
+        help: "limit on client connections; further clients wait; auto: as many as memory allows",
     },
     Setting {
         name: "HTTP_THREADS",
-        default: "",
-        help: "threads that serve clients, from 1 to 4; if unset, the number of processors minus \
-               one",
+        default: "auto",
+        help: "threads that serve clients, from 1 to 4; auto: the number of processors minus one",
     },
     // Defaults, flags and snapshots.
     Setting {
@@ -191,8 +199,8 @@ pub const SETTINGS: [Setting; 38] = [
     },
     Setting {
         name: "SNAPSHOT_INTERVAL",
-        default: "1s",
-        help: "how often changes are saved to disk; if unset, short-lived keys are saved only \
+        default: "auto",
+        help: "how often changes are saved to disk; auto: within 1 s, but short-lived keys only \
                every 30 s",
     },
     // Timeouts and logging.
@@ -204,9 +212,9 @@ pub const SETTINGS: [Setting; 38] = [
     },
     Setting {
         name: "READY_TIMEOUT",
-        default: "10s",
-        help: "time until a new pod starts without the map; if unset, 10 s, or more if other pods \
-               may have it",
+        default: "auto",
+        help: "time until a new pod starts without the map; auto: 10 s, or more if other pods may \
+               have it",
     },
     Setting {
         name: "DRAIN_TIMEOUT",
@@ -230,6 +238,12 @@ pub const SETTINGS: [Setting; 38] = [
                new value",
     },
 ];
+
+/// The setting with this name, which the caller has from the table.
+pub fn setting_named(name: &str) -> &'static Setting {
+    static ALL: &[Setting] = &SETTINGS;
+    ALL.iter().find(|setting| setting.name == name).expect("every setting is in the table")
+}
 
 /// Returns the text that the user has given for a setting, by the setting's name.
 pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -1,6 +1,6 @@
 //! Parses the text of one setting into a value, or into an error that shows a valid example.
 
-use super::settings::{Lookup, SETTINGS};
+use super::settings::{Lookup, setting_named};
 use crate::core::duration::parse_duration;
 use crate::core::wire::{MAX_CLUSTER_BYTES, is_cluster_name};
 use crate::sys::logger::LogFormat;
@@ -46,11 +46,16 @@ pub struct SettingText {
 
 impl SettingText {
     pub fn new(name: &'static str, lookup: Lookup<'_>) -> Self {
-        let setting = SETTINGS.iter().find(|setting| setting.name == name);
-        let default = setting.expect("every setting is in the table").default;
+        let setting = setting_named(name);
+        let default = setting.default;
 
-        let given = lookup(name);
+        let given = lookup(name).filter(|text| setting.is_set_by(text));
         Self { name, default, is_set: given.is_some(), value: given.unwrap_or(default.into()) }
+    }
+
+    /// Gives a setting that is not set this value.
+    pub fn or(self, value: &str) -> Self {
+        if self.is_set { self } else { Self { value: value.to_owned(), ..self } }
     }
 
     pub fn optional_text(self) -> Option<String> {
@@ -67,7 +72,7 @@ impl SettingText {
 
     /// `None` for `auto`.
     pub fn boolean_or_auto(self) -> Result<Option<bool>, ConfigError> {
-        if self.value == "auto" {
+        if !self.is_set {
             return Ok(None);
         }
 
@@ -140,29 +145,29 @@ impl SettingText {
     }
 
     pub fn duration(self, min: Duration, max: Duration) -> Result<Duration, ConfigError> {
-        let duration = parse_duration(&self.value).filter(|time| (min..=max).contains(time));
-
-        let min = humantime::format_duration(min);
-        let max = humantime::format_duration(max);
-        let expected = format!("a duration from {min} to {max}, such as {}", self.default);
-        self.or_invalid(duration, &expected)
+        self.duration_such_as(self.default, min, max)
     }
 
-    pub fn optional_duration(
+    /// `None` for `auto`. An error shows the `example`.
+    pub fn duration_or_auto(
         self,
         min: Duration,
         max: Duration,
+        example: &str,
     ) -> Result<Option<Duration>, ConfigError> {
-        self.is_set.then(|| self.duration(min, max)).transpose()
+        let examples = format!("{example}, or auto");
+        self.is_set.then(|| self.duration_such_as(&examples, min, max)).transpose()
     }
 
-    pub fn optional_count(self, max: u64, example: u64) -> Result<Option<u64>, ConfigError> {
+    /// `None` for `auto`.
+    pub fn count_or_auto(self, max: u64, example: u64) -> Result<Option<u64>, ConfigError> {
         if !self.is_set {
             return Ok(None);
         }
 
         let count = self.value.parse().ok().filter(|count| (1..=max).contains(count));
-        self.or_invalid(count, &format!("a number from 1 to {max}, such as {example}")).map(Some)
+        let expected = format!("a number from 1 to {max}, such as {example}, or auto");
+        self.or_invalid(count, &expected).map(Some)
     }
 
     pub fn size(self, max_bytes: u64) -> Result<u64, ConfigError> {
@@ -180,7 +185,7 @@ impl SettingText {
 
         let modes = [KeyMode::Accept, KeyMode::Send, KeyMode::Require];
         let mode = modes.into_iter().find(|mode| mode.name() == self.value);
-        self.or_invalid(mode, "accept, send or require")
+        self.or_invalid(mode, "accept, send or require, or auto")
     }
 
     pub fn log_level(self) -> Result<log::LevelFilter, ConfigError> {
@@ -194,6 +199,19 @@ impl SettingText {
             "json" => Ok(LogFormat::Json),
             _ => self.or_invalid(None, "logfmt or json"),
         }
+    }
+
+    fn duration_such_as(
+        &self,
+        example: &str,
+        min: Duration,
+        max: Duration,
+    ) -> Result<Duration, ConfigError> {
+        let duration = parse_duration(&self.value).filter(|time| (min..=max).contains(time));
+
+        let min = humantime::format_duration(min);
+        let max = humantime::format_duration(max);
+        self.or_invalid(duration, &format!("a duration from {min} to {max}, such as {example}"))
     }
 
     /// The comma-separated items, or `None` if any of them is invalid.

@@ -2,6 +2,7 @@
 
 use super::parsed::DAY;
 use super::settings::{Lookup, SETTINGS, is_service_link};
+use super::text::SettingText;
 use crate::core::duration::parse_duration;
 
 /// One typo is recognized in a name of up to this length, and two in a longer name. In a short
@@ -25,7 +26,7 @@ pub fn warnings(lookup: Lookup<'_>) -> Vec<String> {
     }
 
     // `kubectl set env` leaves a variable behind that no later `kubectl apply` removes or shows.
-    let is_set = |name| lookup(name).is_some_and(|text| !text.is_empty());
+    let is_set = |name| SettingText::new(name, lookup).is_set;
     if is_set("READY_TIMEOUT") && is_set("READY_DNS_NAME") {
         warnings.push(
             "READY_TIMEOUT is set, so new pods do not wait for the pods in READY_DNS_NAME, and a \

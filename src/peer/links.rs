@@ -202,11 +202,11 @@ impl LinkState {
     fn new(node: &Arc<Node>) -> Self {
         let config = &node.config;
         let now_ms = node.uptime_ms();
-        let interval_ms = config.sync_interval.as_millis() as u64;
+        let interval_ms = config.busy_sync_interval().as_millis() as u64;
 
         let mut scheduler = Scheduler::new(interval_ms, now_ms, fastrand::Rng::new());
         scheduler.announce(now_ms);
-        if !config.is_sync_interval_set {
+        if config.sync_interval.is_none() {
             scheduler.enable_idle_backoff(config.tombstone_ttl.as_millis() as u64);
         }
 

@@ -336,6 +336,17 @@ def test_memory(chart):
     chart.same("sizes in either spelling suit both Kubernetes and the program", [limits, bool(needed_memory(objects))], [["64Mi", "38Mi"], True])
 
 
+def test_defaults_that_are_copied_from_the_manual(chart):
+    rows = re.findall(r"^\| `(\w+)` \|.*\| `(.+)` \|$", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE)
+    defaults = {name: default for name, default in rows if name not in OWN_SETTINGS}
+    chart.same("READY_TIMEOUT is among them", defaults["READY_TIMEOUT"], "auto")
+
+    usual, copied = chart.render({}), chart.render({"settings": defaults})
+    chart.same("the defaults reach the sidecar", settings_of(copied), settings_of(usual) | defaults)
+    chart.same("and change nothing else", sidecar_of(copied) | {"env": []}, sidecar_of(usual) | {"env": []})
+    chart.same("not even the memory that it needs", needed_memory(copied), needed_memory(usual))
+
+
 def test_all_values(chart):
     deployment = chart.folder / "templates/deployment.yaml"
     original = deployment.read_text()

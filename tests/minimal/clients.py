@@ -256,3 +256,7 @@ def test_settings():
     honoured = {name for name in names if not is_refused(name)}
     check(len(in_manifest) > 5 and in_manifest <= honoured, "the manifest's settings are honoured", in_manifest - honoured)
     same("all others are refused by name, unless the page lists them", honoured - in_manifest, documented - in_manifest)
+
+    defaults = dict(re.findall(r"^\| `(\w+)` \|.*\| `(.+)` \|$", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))
+    check(defaults.keys() - honoured, "some settings that it refuses have a default", defaults)
+    same("no default is refused", attempt(MINIMAL, "--version", env=defaults).stderr, "")

@@ -5,7 +5,6 @@ use gossip_sidecar::internals::config::SETTINGS;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 const AUDIT: &str = include_str!("../../docs/internals/AUDIT.md");
 const PROBLEMS: &str = include_str!("../../docs/PROBLEMS.md");
@@ -32,21 +31,13 @@ fn the_manual_lists_the_actual_settings() {
         .iter()
         .map(|setting| {
             let default = match setting.default {
-                "" => "none".to_owned(),
+                "" => String::new(),
                 default => format!("`{default}`"),
             };
             format!("| `{}` | {} | {default} |", setting.name, setting.help)
         })
         .collect();
     assert_eq!(rows, wanted);
-}
-
-/// People copy the defaults into their manifests, and the manual promises that a power cut loses
-/// only the last second's writes.
-#[test]
-fn the_snapshot_interval_that_is_shown_loses_no_more_than_a_second() {
-    let setting = SETTINGS.iter().find(|setting| setting.name == "SNAPSHOT_INTERVAL").unwrap();
-    assert!(humantime::parse_duration(setting.default).unwrap() <= Duration::from_secs(1));
 }
 
 #[test]

@@ -95,7 +95,12 @@ securityContext:
 {{- end -}}
 {{- end -}}
 
-{{- $sized := pick $values.settings "MAX_VALUE_BYTES" "MAX_CONNECTIONS" | keys | sortAlpha -}}
+{{- $sized := list -}}
+{{- range $name, $default := dict "MAX_CONNECTIONS" "auto" "MAX_VALUE_BYTES" "1MiB" -}}
+{{- if ne (get $values.settings $name | default $default | toString) $default -}}
+{{- $sized = append $sized $name -}}
+{{- end -}}
+{{- end -}}
 {{- if ne (include "gossip-sidecar.bytes" (list "maxStoreBytes" $values.maxStoreBytes)) "4194304" -}}
 {{- $sized = prepend $sized "maxStoreBytes" -}}
 {{- end -}}

@@ -110,11 +110,12 @@ fn is_untouched(store: &Store) -> bool {
     store.revision() == 0 && !store.is_draining()
 }
 
+/// The pause between saves of short-lived keys with `SNAPSHOT_INTERVAL=auto`.
+const SHORT_LIVED_SAVE_INTERVAL_MS: u64 = 30_000;
+
 pub fn save_interval(config: &Config) -> SaveInterval {
-    let ms = config.snapshot_interval.as_millis() as u64;
-    if config.is_snapshot_interval_set {
-        SaveInterval::Chosen { ms }
-    } else {
-        SaveInterval::Default { ms }
+    match config.snapshot_interval {
+        Some(interval) => SaveInterval::Chosen { ms: interval.as_millis() as u64 },
+        None => SaveInterval::Default { ms: SHORT_LIVED_SAVE_INTERVAL_MS },
     }
 }

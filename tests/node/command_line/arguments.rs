@@ -13,10 +13,13 @@ fn help_lists_every_command_and_every_setting_with_its_default() {
         let help = stdout(&output);
 
         for setting in &SETTINGS {
-            let line = help.lines().find(|line| line.trim_start().starts_with(setting.name));
+            let line = help.lines().find(|line| line.starts_with(&format!("  {} ", setting.name)));
             let line = line.unwrap_or_else(|| panic!("{} is not in {help}", setting.name));
-            let default = if setting.default.is_empty() { "none" } else { setting.default };
-            assert!(line.ends_with(&format!("[{default}]")), "{line:?}");
+            let ending = match setting.default {
+                "" => setting.help.to_owned(),
+                default => format!("[{default}]"),
+            };
+            assert!(line.ends_with(&ending), "{line:?}");
         }
 
         for command in [

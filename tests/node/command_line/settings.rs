@@ -2,7 +2,7 @@
 
 use super::{assert_fails, stderr, stdout};
 use crate::support::{Cluster, Node, eventually, free_port, fresh_ips, run, skip};
-use gossip_sidecar::internals::config::SETTINGS;
+use gossip_sidecar::internals::config::{Config, SETTINGS};
 use std::net::{IpAddr, TcpListener};
 
 /// For each setting: its name, invalid values, and the valid example that the error must show.
@@ -46,7 +46,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 30] = [
         "such as 64MiB",
     ),
     ("MAX_CONNECTIONS", &["0", "-1", "1k", "1000001", "many"], "such as 1000"),
-    ("HTTP_THREADS", &["0", "-1", "5", "auto"], "from 1 to 4, such as 2"),
+    ("HTTP_THREADS", &["0", "-1", "5", "all"], "from 1 to 4, such as 2"),
     ("SNAPSHOT_INTERVAL", &["0s", "25h", "30"], "such as 1s"),
     ("TOMBSTONE_TTL", &["0s", "999ms", "367days", "1", "never"], "such as 24h"),
     ("READY_TIMEOUT", &["x", "2h", "10", "-1s"], "such as 10s"),
@@ -207,6 +207,46 @@ fn flags_override_the_environment_and_the_last_one_wins() {
     let right = [("CLIENT_BIND", ip.as_str()), ("CLIENT_PORT", port.as_str())];
     assert_eq!(run(&["health"], &right).status.code(), Some(0));
     assert_fails(&run(&["health", "--client-port", "1"], &right), 1, &["no response"]);
+}
+
+#[test]
+fn the_default_that_is_shown_acts_as_the_unset_variable_does() {
+    let parsed = |settings: &[(&str, &str)]| {
+        let given = |name: &str| settings.iter().find(|(given, _)| *given == name);
+        let config = Config::new(|name| Some(given(name)?.1.to_owned())).unwrap();
+        format!("{config:?} {:?}", config.check())
+    };
+
+    // Some settings matter only beside one of these.
+    let others = [("MY_JOB_NAME", "job"), ("READY_DNS_NAME", "ready"), ("GOSSIP_KEY_FILE", "keys")];
+    for setting in &SETTINGS {
+        let others = others.into_iter().filter(|(name, _)| *name != setting.name);
+        for surroundings in [Vec::new(), others.collect()] {
+            let copied = [&surroundings[..], &[(setting.name, setting.default)]].concat();
+            assert_eq!(parsed(&copied), parsed(&surroundings), "{}", setting.name);
+            assert_accepted(&copied);
+        }
+
+        for phrase in ["if set", "if unset"] {
+            assert!(!setting.help.contains(phrase), "{}", setting.name);
+        }
+    }
+}
+
+#[test]
+fn the_usual_value_of_a_setting_with_auto_is_a_choice() {
+    let with = |name: &str, value: &str| {
+        Config::new(|wanted| (wanted == name).then(|| value.to_owned())).unwrap()
+    };
+
+    assert!(with("READY_TIMEOUT", "10s").ready_timeout.is_some());
+    assert!(with("SYNC_INTERVAL", "1s").sync_interval.is_some());
+    assert!(with("SNAPSHOT_INTERVAL", "1s").snapshot_interval.is_some());
+    assert!(with("GOSSIP_KEY_MODE", "require").check().is_err());
+    assert!(with("SERVICE_DNS_NAME", "gossip-sidecar").expects_group());
+
+    let unnamed = with("SERVICE_DNS_NAME", "");
+    assert!(!unnamed.expects_group() && unnamed.service[0].name == "gossip-sidecar");
 }
 
 #[test]
