@@ -41,8 +41,7 @@ last_copy "unread files are taken for none" gossip/lifecycle/readiness.rs '=> Ma
 last_copy "a pod gives up its files for any peer's keys" gossip/membership/peer_exchange.rs 'process.map_status == MapStatus::Whole' 'process.map_status == MapStatus::Whole || true'
 last_copy "a drain counts a guest" exchange/mod.rs 'store.is_draining() || self.params.is_guest' 'store.is_draining()'
 joining "a guest makes up a map" gossip/lifecycle/readiness.rs ' if is_guest =>' ' if is_guest && false =>'
-last_copy "a guest that is cut off gives the map" gossip/lifecycle/readiness.rs ' && self.role != Role::CutOffGuest' ''
-last_copy "an idle guest relies on an old response" gossip/membership/group.rs 'members.is_still_there(member)' 'member.is_alive()'
+last_copy "a guest that is cut off gives the map" exchange/mod.rs 'MapStatus::Whole if params.is_guest' 'MapStatus::Whole if false'
 
 degraded "a degraded pod ends the wait for a serving one" gossip/lifecycle/hold.rs '&& members.has_left(pod, now_ms)' '&& (members.has_left(pod, now_ms) || true)'
 degraded "an outdated list is watched" gossip/lifecycle/degraded.rs ' || may_go_unnoticed {' ' || (may_go_unnoticed && false) {'

@@ -433,7 +433,7 @@ fn the_last_pod_does_not_leave_the_map_to_a_job() {
 /// An idle guest calls rarely, so it may meet the new pod before any of its calls has failed.
 #[test]
 fn an_idle_guest_that_is_cut_off_does_not_make_a_new_pod_ready() {
-    for seed in seeds(sized(20, 100)) {
+    for seed in seeds(sized(30, 600)) {
         let settings = Settings { nodes: 1, dns_cache_us: 0, ..settings(seed, true) };
         let mut group = Group::new(serving(settings), None, Rng::with_seed(seed));
         group.new_side.push(group.simulator.visit(Role::Guest));

@@ -7,7 +7,6 @@
 use super::member::{Member, Process};
 use super::members::{Members, unlisted_ms};
 use crate::core::store::Size;
-use crate::core::wire::MapStatus;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
@@ -163,13 +162,6 @@ pub(crate) fn unreached_serving(members: &Members) -> impl Iterator<Item = Socke
         |address| members.get(address).is_some_and(|pod| is_compared_pod(members, pod));
     let ready = members.discovery.ready_addresses();
     ready.filter(move |&address| !members.discovery.is_own(address) && !is_compared(address))
-}
-
-/// Whether a listed pod that has the map responds. An idle node calls rarely, so a response from
-/// before it met the latest new pod says nothing about the network now.
-pub(crate) fn is_map_in_reach(members: &Members) -> bool {
-    let responding = members.listed().filter(|member| members.is_still_there(member));
-    responding.filter_map(Member::process).any(|peer| peer.map_status == MapStatus::Whole)
 }
 
 /// The largest known clock offset of a listed peer, or 0.
