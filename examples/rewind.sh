@@ -11,7 +11,7 @@ set -eu
 usage='usage: rewind.sh TIME KEY <LOG'
 time=${1?$usage}
 key=${2?$usage}
-messages='(key written|key deleted|changes not logged)'
+messages='(key written|key deleted|absent key deleted|changes not logged)'
 
 # Puts each indented JSON object on one line, since an entry's time may stand far from its message. An object in a list is an entry of
 # its own, and loses its comma.
@@ -112,7 +112,7 @@ join_indented_entries | grep -aE "$messages" | TZ=UTC jq --null-input --raw-outp
 
     def has_old: .old // .old_base64 | . != null;
     def has_new: .new // .new_base64 | . != null;
-    def is_cut_off: .rest or (if .msg == "key written" then has_new else has_old end | not);
+    def is_cut_off: .rest or (if .msg == "key written" then has_new elif .msg == "key deleted" then has_old else .version end | not);
 
     # --- Judging the changes of one key ---
 

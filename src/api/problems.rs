@@ -11,6 +11,11 @@ pub const PENDING_LABEL: &str = "# ";
 /// The header in which `/problems` tells `check` how long ago the map began empty.
 pub const STARTED_EMPTY_HEADER: &str = "Started-Empty";
 
+/// The headers in which `/problems` tells `mirror` which map this is, and how many tombstones have
+/// come for keys without a value.
+pub const LINEAGE_HEADER: &str = "Lineage";
+pub const ABSENT_DELETIONS_HEADER: &str = "Absent-Deletions";
+
 /// What the log and `check` say of a map that began empty.
 pub const EMPTY_START_MEANING: &str =
     "unless this group is new, its keys were lost with the earlier pods, or are out of reach";

@@ -72,7 +72,12 @@ impl LoggedClient {
             return;
         }
 
-        let message = if change.new.is_tombstone() { "key deleted" } else { "key written" };
+        // Readers of the log take a "key deleted" without an old value for a line that is cut off.
+        let message = match (change.new.is_tombstone(), change.old) {
+            (false, _) => "key written",
+            (true, Some(_)) => "key deleted",
+            (true, None) => "absent key deleted",
+        };
         let previous = change.replaced.map(|entry| lock(&node.renewals).original_of(entry));
         match previous {
             Some(original) if is_renewal(change) => {

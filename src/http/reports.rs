@@ -3,7 +3,7 @@
 //! `/healthz` says that the process is alive, and `/readyz` says that it is ready for requests.
 //! These two probes need no token and almost no memory, so any thread can answer them at any time.
 
-use crate::api::response::PLAIN_TEXT;
+use crate::api::response::{MapReport, PLAIN_TEXT};
 use crate::api::{Head, ProblemKind, Response, TextFormat, room};
 use crate::core::wire::MapStatus;
 use crate::node::{self, Node, wall_time};
@@ -56,12 +56,21 @@ pub fn problems(node: &Node, format: TextFormat) -> Response {
 
     // Pipelines gate on the body, so a map that is only nearly full stays out of it.
     let room = if problems.has(ProblemKind::Full) { None } else { note_on_room(node) };
+    Response { room, map_report: Some(Box::new(map_report(node))), ..Response::text(body, format) }
+}
+
+/// An empty start does not belong in the body of `/problems`, since every first install has one.
+fn map_report(node: &Node) -> MapReport {
     let lacks_map = node.state().lifecycle.map_status(node.uptime_ms()) != MapStatus::Whole;
 
-    // Nor does an empty start belong in the body, since every first install has one.
-    let has_started_empty = node.has_started_empty(&node.store());
-    let started_empty_secs = has_started_empty.then(|| node.uptime_ms().div_ceil(1000) as u32);
-    Response { room, lacks_map, started_empty_secs, ..Response::text(body, format) }
+    let store = node.store();
+    let has_started_empty = node.has_started_empty(&store);
+    MapReport {
+        lacks_map,
+        started_empty_secs: has_started_empty.then(|| node.uptime_ms().div_ceil(1000) as u32),
+        lineage: store.descent.lineage().unwrap_or_default(),
+        absent_deletions: store.changes.absent_deletions(),
+    }
 }
 
 fn note_on_room(node: &Node) -> Option<Box<str>> {

@@ -239,15 +239,18 @@ an_hour_passes
 everywhere 2 put gap/changed off
 everywhere 2 put gap/toggled on
 everywhere 2 del gap/deleted
+everywhere 2 del gap/absent 2>/dev/null
 everywhere 1 put gap/renewed on && everywhere 1 put gap/renewed on
 everywhere 1 put gap/later off && everywhere 2 put gap/later on
-for key in changed toggled deleted renewed later earlier expired; do everywhere 1 put gap/$key bad; done
+for key in changed toggled deleted renewed later earlier expired absent; do everywhere 1 put gap/$key bad; done
 flush_logs
 
 same "$(cat log-2 log-1 | rewind 'gap/*' | jq --join-output '"\(.key[4:])=\(.value) "')" \
     'changed=on deleted=on earlier=on later=on renewed=on toggled=off ' "the logs of both nodes have no gap"
 says 'del gap/expired'
 check $? "and an expiry is none"
+says 'del gap/absent'
+check $? "nor is the deletion of an absent key"
 
 for key in changed toggled deleted; do
     refuses gap/$key "gap for \"gap/$key\"" "a missing line is noticed: $key" <log-1

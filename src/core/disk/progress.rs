@@ -8,8 +8,8 @@
 
 use crate::core::gossip::MAX_FORMER_IDS;
 use crate::core::store::{
-    Checkpoint, ExpiryWatermarks, MAX_CHECKPOINTS, NodeRevision, Receipt, Store, Timestamp,
-    UNREACHABLE_REVISION, Version, WallTime, parse_hex,
+    Checkpoint, ExpiryWatermarks, Lineage, MAX_CHECKPOINTS, NodeRevision, Receipt, Store,
+    Timestamp, UNREACHABLE_REVISION, Version, WallTime, parse_hex,
 };
 use crate::core::wire::{TIME_DIGITS, parse_node};
 
@@ -18,12 +18,17 @@ const OUT_OF_TOUCH: &str = "out-of-touch";
 /// Stands for the expiry watermarks of a store in which nothing has expired yet.
 const NO_WATERMARK: Timestamp = Timestamp::BEGINNING;
 
+/// Marks the `revision` line that holds the lineage in place of a time. The formats have no line of
+/// its own for that, and only the last `revision` line counts as such.
+const LINEAGE_REVISION: u64 = UNREACHABLE_REVISION + 1;
+
 /// The state of the process that wrote a snapshot, or one save in a journal.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The writer's process id.
     pub node: u32,
     pub revision: u64,
+    pub lineage: Lineage,
     /// The latest time that the writer knew of: [`Store::latest_known_time`].
     pub latest_time: Timestamp,
     /// The writer had purged whatever was due by this time. Only a journal has it.
@@ -54,6 +59,10 @@ impl Progress {
     pub fn apply_line(&mut self, verb: &str, arguments: &str) -> Option<()> {
         let (first, second) = arguments.split_once(' ')?;
         match verb {
+            "revision" if parse_number(first) == Some(LINEAGE_REVISION) => {
+                self.revision = LINEAGE_REVISION;
+                self.lineage = Lineage::parse(second)?;
+            }
             "revision" => {
                 self.revision = parse_number(first)?;
                 self.latest_time = Timestamp::from_unix_ms(parse_hex(second, TIME_DIGITS)?);
@@ -121,8 +130,13 @@ pub(super) fn checkpoint_revision(
     former_ids: &[NodeRevision],
     wall: WallTime,
 ) -> String {
+    let mut text = String::new();
+    if let Some(lineage) = store.descent.lineage() {
+        text += &format!("revision {LINEAGE_REVISION} {lineage}\n");
+    }
+
     let revision = store.set_checkpoint();
-    let mut text = format!("revision {revision} {:012x}\n", store.latest_known_time(wall));
+    text += &format!("revision {revision} {:012x}\n", store.latest_known_time(wall));
     for former in former_ids {
         text += &format!("former {:08x} {}\n", former.node, former.revision);
     }

@@ -11,7 +11,7 @@ use super::history::History;
 use super::progress::Progress;
 use super::volume::{ASIDE, CURRENT, DAMAGE_MARKER, FileId, Volume, journal_of};
 use crate::core::store::{
-    Entry, Merged, NodeRevision, SeenVersions, Store, Timestamp, Version, WallTime,
+    Entry, Lineage, Merged, NodeRevision, SeenVersions, Store, Timestamp, Version, WallTime,
 };
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
@@ -94,7 +94,10 @@ pub fn restore(
         drop_deleted_keys(volume, &files, cluster, with_store);
     }
     if !files.is_empty() {
-        with_store(&mut |store| store.finish_restore(loader.latest_time, loader.newest_version));
+        with_store(&mut |store| {
+            store.finish_restore(loader.latest_time, loader.newest_version);
+            store.descent.restore(loader.lineage.unwrap_or_default());
+        });
     }
     let former_ids = (!files.is_empty()).then_some(loader.former_ids);
 
@@ -243,6 +246,8 @@ struct Loader {
     newest_version: Option<Version>,
     /// The latest [`Progress::latest_time`] among all files so far.
     latest_time: Timestamp,
+    /// The earliest lineage in all files so far.
+    lineage: Option<Lineage>,
     /// Whether a batch is missing from the journal that is being read.
     has_gap: bool,
 }
@@ -306,6 +311,7 @@ impl Loader {
         store.replay_purges(progress.purged_until, progress.was_out_of_touch);
         store.proof.restore_watermarks(progress.watermarks.as_ref());
         self.latest_time = self.latest_time.max(progress.latest_time);
+        self.lineage = Some(self.lineage.unwrap_or(progress.lineage).min(progress.lineage));
 
         if self.reading == Reading::LaterFiles {
             return;

@@ -20,6 +20,7 @@ const MAX_CHANGED_BYTES: usize = 256 * 1024;
 #[derive(Default)]
 pub struct Changes {
     count: u64,
+    absent_deletions: u64,
     is_watched: bool,
     log: ChangeLog,
     subscriptions: Subscriptions,
@@ -33,6 +34,7 @@ impl Changes {
         // time. Until then they treat the expired value as present.
         let was_gone = old.is_none_or(Entry::is_tombstone);
         if was_gone && new.is_tombstone() {
+            self.absent_deletions += 1;
             return;
         }
 
@@ -91,6 +93,12 @@ impl Changes {
 
     pub fn count(&self) -> u64 {
         self.count
+    }
+
+    /// How many tombstones were stored for keys without a value. Those are no changes, so no
+    /// watcher hears of them.
+    pub fn absent_deletions(&self) -> u64 {
+        self.absent_deletions
     }
 
     /// Whether a watcher that has seen `seen` changes is in no danger yet that the log drops a

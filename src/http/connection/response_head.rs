@@ -4,8 +4,8 @@ use super::date::http_date;
 use super::head_buffer::HeadBuffer;
 use super::request_head::{HttpVersion, Persistence};
 use crate::api::ETag;
-use crate::api::problems::STARTED_EMPTY_HEADER;
-use crate::api::response::{EVENT_STREAM, HTML, Response};
+use crate::api::problems::{ABSENT_DELETIONS_HEADER, LINEAGE_HEADER, STARTED_EMPTY_HEADER};
+use crate::api::response::{EVENT_STREAM, HTML, MapReport, Response};
 use crate::api::room::ROOM_HEADER;
 use crate::core::store::write_hex;
 use crate::sys::clock;
@@ -183,12 +183,20 @@ fn encode_map_fields(head: &mut HeadBuffer, response: &Response, author_pod: Opt
     if let Some(account) = &response.room {
         write!(head, "{ROOM_HEADER}: {account}\r\n");
     }
-    if response.lacks_map {
+    if let Some(report) = &response.map_report {
+        encode_map_report(head, report);
+    }
+}
+
+fn encode_map_report(head: &mut HeadBuffer, report: &MapReport) {
+    if report.lacks_map {
         head.push_str("Has-Map: false\r\n");
     }
-    if let Some(seconds) = response.started_empty_secs {
+    if let Some(seconds) = report.started_empty_secs {
         write!(head, "{STARTED_EMPTY_HEADER}: {seconds}s\r\n");
     }
+    write!(head, "{LINEAGE_HEADER}: {}\r\n", report.lineage);
+    write!(head, "{ABSENT_DELETIONS_HEADER}: {}\r\n", report.absent_deletions);
 }
 
 #[inline(always)]

@@ -3,7 +3,7 @@
 use super::{assert_refused, read, written};
 use crate::support::{tombstone, value};
 use gossip_sidecar::internals::core::store::{
-    Bucket, FAN_OUT, Item, NodeRevision, Size, Timestamp, Version, WallTime,
+    Bucket, FAN_OUT, Item, Lineage, NodeRevision, Size, Timestamp, Version, WallTime,
 };
 use gossip_sidecar::internals::core::wire::{
     Departure, Extension, Hello, MapStatus, Message, ReadError, Refusal,
@@ -27,7 +27,7 @@ fn the_text_of_each_message_is_pinned() {
     children[15] = Some(u32::MAX);
     let leaf = 0x00a1_c0ff_ee01_2345;
     let bucket = Bucket::of(leaf, 3);
-    let pins: [(Message, &[u8]); 54] = [
+    let pins: [(Message, &[u8]); 55] = [
         (Message::Hello(hello), b"hello 2 default 1a2b3c4d 019abcdef012 3 00d5a6a1b2c3d4e5\n"),
         (Message::Starting, b"starting\n"),
         (Message::Draining, b"draining\n"),
@@ -56,6 +56,7 @@ fn the_text_of_each_message_is_pinned() {
             b"?namespaces prod eu-1\n",
         ),
         (Message::Extension(Extension::Uptime(61_000)), b"?uptime 61000\n"),
+        (Message::Extension(Extension::Lineage(Lineage::UNNAMED)), b"?lineage 000000000000\n"),
         (Message::Extension(Extension::Map(MapStatus::Starting)), b"?map starting\n"),
         (Message::Extension(Extension::Map(MapStatus::Unread)), b"?map unread\n"),
         (

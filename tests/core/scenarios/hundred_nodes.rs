@@ -26,7 +26,14 @@ fn hundred_nodes(seed: u64) -> Simulator {
     }
     simulator.nodes[42].wall.ahead_ms = TEN_YEARS_MS;
 
-    for _ in 0..sized(3, 8) {
+    // The faults are drawn, so a rare one may need further rounds.
+    const MAX_ROUNDS: usize = 20;
+    for round in 0..MAX_ROUNDS {
+        let has_had_all = simulator.counters.faults().into_iter().all(|(_, count)| count > 0);
+        if has_had_all && round >= sized(3, 8) {
+            break;
+        }
+
         simulator.run_for(2 * SECOND_US);
         simulator.check_stores();
     }

@@ -65,6 +65,10 @@ fn each_change_is_logged_once_in_the_group_by_the_pod_that_takes_it() {
         ]
     );
     assert_eq!(
+        first.log().matches(r#"msg="absent key deleted" key="flags/none" version="#).count(),
+        1
+    );
+    assert_eq!(
         changes_at(second),
         [r#"written" key="flags/a" new="off" old="on""#, r#"written" key="flags/b" new="1""#]
     );

@@ -30,7 +30,7 @@ fn a_delete_returns_204_if_any_key_existed_and_404_otherwise() {
     }
 
     assert_eq!(node.count("keys"), 0);
-    assert_eq!(node.count("tombstones"), 3);
+    assert_eq!(node.count("tombstones"), 4, "the absent key has one too");
     assert_eq!(node.put("a", "2").status, 201, "a deleted key is new again");
 }
 
@@ -153,4 +153,36 @@ fn a_delete_reaches_every_node_and_nothing_is_resurrected() {
     cluster.nodes[1].wait_until_ready();
     let (_, keys) = cluster.wait_for_agreement();
     assert_eq!(keys, 0);
+}
+
+#[test]
+fn deleting_an_absent_key_leaves_one_tombstone_unless_it_is_conditional_or_too_long() {
+    let node = Node::alone(&[("MAX_KEY_BYTES", "16")]);
+    let conditional = node.client().request("DELETE", "/map/k", &[("If-None-Match", "*")], b"");
+    assert_refused(&conditional, 404);
+    assert_refused(&node.request("DELETE", &format!("/map/{}", "k".repeat(17)), b""), 404);
+    assert_eq!(node.count("tombstones"), 0);
+
+    let first = node.request("DELETE", "/map/k", b"");
+    assert_eq!((first.status, first.header("Tombstone")), (404, None));
+    let digest = node.stats()["digest"].clone();
+
+    let second = node.request("DELETE", "/map/k", b"");
+    assert_eq!((second.status, second.header("Tombstone")), (404, Some("true")));
+    assert_eq!((node.count("tombstones"), &node.stats()["digest"]), (1, &digest));
+}
+
+#[test]
+fn deletions_of_keys_that_never_existed_take_at_most_a_sixteenth_of_the_map() {
+    let node = Node::alone(&[("MAX_STORE_BYTES", "64KiB")]);
+    let mut client = node.client();
+    for number in 0..2_000 {
+        assert_eq!(client.request("DELETE", &format!("/map/{number}"), &[], &[]).status, 404);
+    }
+
+    let taken = node.count("storeBytes") as usize;
+    assert!((3 * KIB..=4 * KIB).contains(&taken), "{taken}");
+    for number in 0..14 {
+        node.write(&format!("written-{number}"), vec![0; 4 * KIB]);
+    }
 }

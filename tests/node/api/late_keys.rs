@@ -61,18 +61,22 @@ fn of_several_keys_those_that_anybody_has_are_deleted_and_counted() {
     let response = node.request("DELETE", &target, b"");
     assert_eq!((response.status, response.header("Deleted")), (204, Some("2")));
     assert_eq!((replica.get("present"), replica.get(&late)), (None, None));
-    assert_eq!(node.count("tombstones"), 2);
+    assert_eq!(node.count("tombstones"), 3, "the key that nobody has gets one too");
 }
 
 #[test]
-fn keys_that_nobody_has_get_404_and_leave_no_trace() {
+fn keys_that_nobody_has_get_404_and_leave_one_tombstone() {
     let (node, replica) = node_and_replica(&[]);
     let request = request_bytes("DELETE", "/map/nowhere?replicas=all&wait=60s", &[], &[]);
     let mut clients = node.send_on_each(20, request);
     for client in &mut clients {
         assert_refused(&client.response(), 404);
     }
-    assert_eq!((node.count("storeBytes"), replica.count("storeBytes")), (0, 0));
+    for pod in [&node, &replica] {
+        eventually("it has the tombstone", || {
+            same((pod.count("keys"), pod.count("tombstones")), (0, 1))
+        });
+    }
 
     let alone = Node::alone(&[]);
     alone.wait_until_ready();
@@ -88,6 +92,7 @@ fn if_the_replicas_cannot_be_asked_the_504_says_what_was_not_deleted() {
     assert_refused(&single, 504);
     let advice = "this key was not deleted, and may exist on other pods: repeat the request\n";
     assert!(single.text().ends_with(advice), "{single:?}");
+    assert_eq!(node.count("tombstones"), 0);
 
     node.write("present", "value");
     let several = node.request("DELETE", "/map?k=present&k=absent&replicas=1&wait=100ms", b"");

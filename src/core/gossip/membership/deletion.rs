@@ -1,9 +1,9 @@
 //! A DELETE with `replicas`, which must also remove a key that has not reached this node yet.
 //!
 //! A load balancer may send a PUT to one pod, and the DELETE that follows to another. A tombstone
-//! for each absent key would cure that, but would fill the map. So the node fetches the replicas'
-//! entries instead, and deletes a key once the key has arrived. The request has succeeded when
-//! enough replicas
+//! for each absent key would cure that, but the map has room for only a few of those. So the node
+//! fetches the replicas' entries, and deletes a key once the key has arrived. The request has
+//! succeeded when enough replicas
 //!
 //! - have given us all their entries, in calls that began after the request, if a key is missing;
 //! - and hold our tombstones of the keys, if there are any.
