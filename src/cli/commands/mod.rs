@@ -4,6 +4,7 @@
 mod input;
 mod scan;
 mod follow;
+mod key_sources;
 mod follow_prefix;
 #[cfg(feature = "processes")]
 mod exec;

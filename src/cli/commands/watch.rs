@@ -1,7 +1,7 @@
 //! `watch`: reports a key, or all keys with a prefix, now and after each change.
 
 use super::follow::{LongPoller, RetryPolicy, follow_key};
-use super::follow_prefix::{PrefixFollower, PrefixListener, Rewrites};
+use super::follow_prefix::{PrefixFollower, PrefixListener};
 use super::read::suggest_prefix;
 use super::scan::JsonLine;
 use crate::cli::client::ApiClient;
@@ -53,12 +53,21 @@ pub fn watch_prefix(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 
     let rewrites = if line.has("changed") { Rewrites::Skip } else { Rewrites::Include };
     let poller = LongPoller::new(client, RetryPolicy::AfterFirstAnswer);
-    let mut follower = PrefixFollower::new(&poller, prefix, rewrites);
+    let mut follower = PrefixFollower::new(&poller, prefix);
 
     let mut printer = ChangePrinter { line, rewrites, reported: HashMap::new() };
     loop {
         follower.advance(Duration::MAX, &mut printer)?;
+        // A watch saves nothing for a successor.
+        follower.sources.take_new_lines();
     }
+}
+
+/// Whether a write of the value that a key already has counts as a change.
+#[derive(Clone, Copy)]
+enum Rewrites {
+    Include,
+    Skip,
 }
 
 struct ChangePrinter<'a> {

@@ -15,6 +15,7 @@ mod generations;
 mod visible;
 mod tree;
 mod stamp;
+mod sources_file;
 mod suspects;
 mod inodes;
 mod hooks;
@@ -25,10 +26,11 @@ mod watchdog;
 use self::files::{Files, unusable};
 use self::folder::MirrorFolder;
 use self::hooks::Hooks;
+use self::sources_file::SourcesFile;
 use self::tree::FileMode;
 use self::visible::Layout;
 use super::follow::{LongPoller, RetryPolicy};
-use super::follow_prefix::{FollowerState, PrefixFollower, Rewrites};
+use super::follow_prefix::{FollowerState, PrefixFollower};
 use super::scan::read_key;
 use crate::cli::client::ApiClient;
 use crate::cli::command_line::CommandLine;
@@ -70,10 +72,13 @@ pub fn run(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResult {
         let folder =
             MirrorFolder::open(path, layout, mode).map_err(|error| unusable(path, error))?;
         let files = Files::new(folder, prefix);
-        let mut follower = PrefixFollower::new(&poller, prefix, Rewrites::Skip);
-        follower.resume(files.keys(), files.folder.origin());
+        let (sources_file, sources) =
+            SourcesFile::open(path, mode).map_err(|error| unusable(path, error))?;
+        let mut follower = PrefixFollower::new(&poller, prefix);
+        follower.resume(files.keys(), files.folder.origin(), sources);
 
-        let mut mirror = Mirror { poller: &poller, follower, files, hooks: &mut hooks, settle };
+        let mut mirror =
+            Mirror { poller: &poller, follower, files, sources_file, hooks: &mut hooks, settle };
         mirror.start()?;
         if is_once {
             return Ok(());
@@ -107,6 +112,7 @@ struct Mirror<'a, 'b> {
     poller: &'a LongPoller<'a>,
     follower: PrefixFollower<'a>,
     files: Files<'a>,
+    sources_file: SourcesFile,
     hooks: &'a mut Hooks<'b>,
     settle: Duration,
 }
@@ -188,9 +194,10 @@ impl Mirror<'_, '_> {
     }
 
     fn advance(&mut self, wait: Duration) -> CommandResult<FollowerState> {
-        let Self { follower, files, .. } = self;
+        let Self { follower, files, sources_file, .. } = self;
         let origin_before = follower.origin().clone();
         let standing = follower.advance(wait, files)?;
+        sources_file.save(&mut follower.sources);
 
         if *follower.origin() != origin_before {
             let folder = &files.folder;

@@ -78,13 +78,15 @@ fn kept_files_outlast_the_problem_until_the_sidecar_reaches_a_peer() {
     let [mut peer, mut own] = [0, 1].map(|index| addresses.start(index, &[]));
     own.wait_until_ready();
     let files = contents(&[("kept", "1")]);
-    write_together(&own, &files);
+    // A key without a TTL would also outlast the change to another group below.
+    assert_eq!(own.request("PUT", &format!("/map/{PREFIX}kept?ttl=1h"), b"1").status, 201);
     let folder = Scratch::new();
     let mirror = start_mirror(&own, &folder, &[]);
     wait_for_files(&folder, &files);
 
     restart_cut_off(&mut own, &peer);
-    mirror.wait_until_it_says("keeping 1");
+    let marker = std::path::Path::new(&folder.path).join("..mirror-keeping");
+    wait_until("the mirror has noted that it keeps files", || marker.exists());
     drop(mirror);
 
     // The problem takes an hour to expire. This empty sidecar is in the same state at once.

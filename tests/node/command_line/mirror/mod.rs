@@ -4,6 +4,7 @@ mod batches;
 mod watchers;
 mod ownership;
 mod missing_keys;
+mod lost_map;
 mod stored_folder;
 mod hooks;
 mod syncs;

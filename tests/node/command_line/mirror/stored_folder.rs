@@ -1,6 +1,7 @@
 //! The folder that version 0.4.0 has stored, with one link for each subfolder at the top. No file
 //! of it may go before its replacement is there.
 
+use super::lost_map::delete_absent;
 use super::missing_keys::restart_cut_off;
 use super::{
     Contents, LAYOUTS, PREFIX, Watch, contents, read_folder, start_mirror, wait_for_files,
@@ -64,6 +65,15 @@ fn its_files_stay_while_the_sidecar_is_away_and_then_follow_the_map() {
         node.start_again(&[]);
         let files = contents(&[("folder/inner", "changed"), ("folder/new", "1")]);
         write_together(&node, &files);
+
+        // This map has begun empty, so it has never had the other keys.
+        let mut all_files = stored.files.clone();
+        all_files.extend(files.clone());
+        wait_for_files(&stored.folder, &all_files);
+
+        for name in stored.files.keys().filter(|name| !files.contains_key(*name)) {
+            delete_absent(&node, name, "");
+        }
         wait_for_files(&stored.folder, &files);
     }
 }
