@@ -40,7 +40,7 @@ VOLUME.mkdir()
 ADDITIONS = [["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"], ["mirror"]]
 
 # What users add to a workload without the sidecar.
-INSTALLS = [["sidecar"], ["sidecar", "allow-peers"], ["sidecar", "budget"], ["sidecar", "await-replacement"], ["only-labelled", "sidecar"]]
+INSTALLS = [["sidecar"], ["sidecar", "allow-peers"], ["sidecar", "budget"], ["only-labelled", "sidecar"]]
 INSTALLS += [["sidecar", "backup"], ["sidecar", "spread"], ["sidecar", "one-per-node", "tolerate-outages", "fs-group", "snapshots/node"]]
 
 # A DaemonSet has a pod on each node already, and so refuses these.
@@ -172,6 +172,7 @@ def sidecar_of(document):
     pod = document["spec"]["template"]
     [container] = [it for it in pod["spec"]["initContainers"] if it["name"] == "gossip-sidecar"]
     fields = {"status.podIP": "127.0.0.1", "metadata.name": "pod-1", "metadata.namespace": "shop"}
+    fields["metadata.labels['batch.kubernetes.io/job-name']"] = document["metadata"]["name"] if document["kind"] == "Job" else ""
     fields |= {f"metadata.labels['{name}']": value for name, value in pod["metadata"]["labels"].items()}
     settings = {}
 

@@ -94,7 +94,6 @@ FORMS = {
     "TOMBSTONE_TTL": DURATIONS,
     "READY_TIMEOUT": DURATIONS,
     "DRAIN_TIMEOUT": DURATIONS,
-    "AWAIT_REPLACEMENT": TRUTHS,
     "LOG_LEVEL": ["off", "error", "warn", "info", "debug", "trace", "INFO", "Warn", "verbose", "3"],
     "GOSSIP_LOG_FORMAT": ["logfmt", "json", "JSON", "Logfmt", " json", "text"],
     "LOG_CHANGES": ["*", "flags/", "a, flags/", "flags/*", "a,"],
@@ -276,9 +275,6 @@ def serve(place, name, value):
         settings["CLIENT_SOCKET"] = f"{FILES}/{place}.sock"
     if name == "SNAPSHOT_INTERVAL":
         settings["SNAPSHOT_FILE"] = f"{FILES}/{place}.snapshot"
-    if name == "AWAIT_REPLACEMENT":
-        # No replacement comes, so the sidecar waits for all of this time.
-        settings["DRAIN_TIMEOUT"] = "100ms"
     if name == "READY_TIMEOUT":
         # Only where a peer is listed there is something to wait for.
         settings |= {"SERVICE_DNS_NAME": f"{NET}.{place},{ABSENT_PEER}", "DRAIN_TIMEOUT": "0s"}
