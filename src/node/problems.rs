@@ -456,10 +456,10 @@ mod tests {
         let config = Config::new(setting).unwrap();
         let node = Node::new(config.clone(), Secrets::load(&config).unwrap(), Default::default());
 
-        for name in [FIRST, SECOND] {
-            assert_eq!(look_up(&node, name, listing(), 0), "");
-        }
+        look_up(&node, FIRST, listing(), 0);
+        look_up(&node, SECOND, NoRecords, 0);
         node.poll_readiness();
+        assert_eq!(look_up(&node, SECOND, listing(), 0), "");
         node
     }
 
