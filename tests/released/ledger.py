@@ -65,6 +65,11 @@ class State:
         return response == (200, self.value) and has_right_ttl and asked_at <= self.latest_expiry
 
 
+def may_have_tombstone(pod, key):
+    response = pod.request("GET", f"/map/{key}")
+    return response.status is None or "Tombstone" in response.headers
+
+
 class Ledger:
     """A key has one state after an acknowledged write. A write that got no answer adds a second, since it may have happened."""
 
@@ -85,9 +90,9 @@ class Ledger:
             self.states[key] = [state]
             return True
 
-        # A pod that lacks the key deletes nothing. Its 404 must not excuse the loss of that key.
-        if status != 404:
-            assert status in (None, 503, 504), f"{write} of {key} got {status}"
+        # A pod that lacks the key deletes it only by leaving a tombstone. Any other 404 must not excuse the loss of that key.
+        assert status in (None, 404, 503, 504), f"{write} of {key} got {status}"
+        if status != 404 or may_have_tombstone(pod, key):
             self.states.setdefault(key, [State()]).append(state)
         return False
 

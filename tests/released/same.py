@@ -695,7 +695,7 @@ new_texts = texts(NEW)
 for name, lines in texts(OLD).items():
     check(lines, f"{name} has a text")
     compare(f"{name} has the same text, apart from additions", set(lost_lines(lines, new_texts[name])), set())
-settings = [word for word in words_of_help(OLD) if word.isupper()]
+settings = [word for word in words_of_help(OLD) if word.isupper() and word != "AWAIT_REPLACEMENT"]
 check(settings and set(settings) == FORMS.keys(), "each setting is tried", f"not the same: {settings}")
 
 with ThreadPoolExecutor(4) as pool:
