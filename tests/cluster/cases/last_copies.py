@@ -1,0 +1,83 @@
+"""The README's install, without any further component, keeps its map through whatever replaces all of its pods."""
+
+import contextlib
+import time
+
+import writes
+from case import case
+from cases.changes import await_fresh_answer
+from cases.existing_workloads import REPLACEMENT_START_SECS
+from cases.installations import create_key
+from group import is_terminating
+from project import yaml_block
+from waits import until
+
+UNDO_WITHIN_SECS = 10
+
+
+@contextlib.contextmanager
+def keeping_the_map(group, what):
+    """Notes how long the step takes, and checks that no write and no key is lost by it."""
+    began = time.monotonic()
+    yield
+    group.case.note(f"{what}: {time.monotonic() - began:.0f} s, {len(writes.acknowledged(group.namespace))} writes so far")
+    group.check_writes(what)
+
+
+def install_on_one_node(group, replicas):
+    create_key(group)
+    group.set_replicas(replicas)
+    group.give_application_own_folder()
+    group.write("kustomization.yaml", yaml_block("README.md", "components:"))
+
+    group.kubectl("cordon", group.rack.nodes[1].name)
+    group.install()
+
+
+def undo_at_once(group):
+    """Undoes a roll-out as soon as it stops a pod, while DNS still lists the pods from before."""
+    deadline = time.monotonic() + UNDO_WITHIN_SECS
+
+    def has_begun():
+        return any(map(is_terminating, group.pods())) or time.monotonic() > deadline - 1
+
+    group.kubectl("rollout", "restart", group.workload)
+    until("the roll-out to stop a pod", has_begun)
+    group.undo()
+
+
+def drain_the_only_node(group, replicas):
+    """The other node takes the replacements only after the five seconds of an ordinary hand-over."""
+    first, second = (node.name for node in group.rack.nodes)
+    group.kubectl("cordon", first)
+    for pod in group.pods():
+        until("the eviction", lambda pod=pod: group.evict(pod))
+
+    time.sleep(REPLACEMENT_START_SECS)
+    group.kubectl("uncordon", second)
+    group.await_ready_pods(replicas)
+
+
+@case("last-copy-of-1", 1, ci=True, dns_cache=True, nodes=2)
+@case("last-copy-of-2", 2, dns_cache=True, nodes=2)
+@case("last-copy-of-3", 3, dns_cache=True, nodes=2)
+def every_pod_is_replaced(group, replicas):
+    with keeping_the_map(group, "a first install"):
+        install_on_one_node(group, replicas)
+
+    group.await_listing()
+    with keeping_the_map(group, "a roll-out"):
+        group.roll_out()
+
+    await_fresh_answer(group)
+    with keeping_the_map(group, "a roll-out and its undo"):
+        undo_at_once(group)
+
+    group.await_listing()
+    with keeping_the_map(group, "a drain"):
+        drain_the_only_node(group, replicas)
+
+    group.await_listing()
+    with keeping_the_map(group, "a deletion of all pods"):
+        group.kubectl("delete", "pod", "--all")
+        group.await_ready_pods(replicas)
