@@ -38,8 +38,9 @@ tests:
     alert_rule_test:
       - {eval_time: 2m30s, alertname: GossipSidecarProblem, exp_alerts: []}
   - interval: 30s
-    name: GossipSidecarWaitingForMap fires, also just after the startup probe has restarted the sidecar
+    name: GossipSidecarWaitingForMap fires
     input_series:
+      # The gap is a restart by the startup probe.
       - {series: 'gossip_sidecar_problem{namespace="eu", gossip_sidecar_group="shop", pod="a", name="held_back"}', values: '1x31 0 0 1x9'}
     alert_rule_test:
       - eval_time: 16m30s

@@ -15,6 +15,6 @@ check $? "the public documentation"
 
 front_page=$target/doc/gossip_sidecar/index.html
 items=$(grep -oE 'title="[a-z]+ gossip_sidecar::[A-Za-z_0-9]+"' "$front_page" | sed 's/.*:://; s/"//' | sort -u | xargs)
-same "$items" 'client run serve' "the items on the front page"
+same "$items" 'run' "the items on the front page"
 
 verdict rustdoc

@@ -32,7 +32,7 @@ serving "the ready Service is looked up on demand only" membership/discovery.rs 
 
 last_copy "a timeout gives the map" gossip/lifecycle/degraded.rs 'self.diagnosis = find_cause(members).map_or(Diagnosis::None, Diagnosis::Found);' 'self.ends_ms = 0;'
 last_copy "the degraded state is not inherited" gossip/lifecycle/readiness.rs 'self.inherit_degraded(members, uptime_ms);' ''
-last_copy "a degraded pod claims the map" gossip/lifecycle/readiness.rs 'if self.has_map() && self.role' 'if self.is_ready() && self.role'
+last_copy "a degraded pod claims the map" gossip/lifecycle/readiness.rs 'if self.has_map() => MapStatus' 'if self.is_ready() => MapStatus'
 last_copy "a pod may leave DNS unreached" gossip/membership/members.rs '|= member.is_missed()' '|= false && member.is_missed()'
 last_copy "any degraded state ends by a comparison" gossip/lifecycle/degraded.rs '(has_restored_map || is' '(true || has_restored_map || is'
 last_copy "a restored map is no evidence" gossip/lifecycle/degraded.rs '(has_restored_map || is' '(has_restored_map && false || is'
