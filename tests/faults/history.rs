@@ -89,7 +89,10 @@ pub enum Kind {
     /// A write on condition that the key still has the known version.
     PutIf,
     Delete,
-    /// A read; also a deletion that found no value.
+    /// A deletion that found no entry. It has read that the key is absent, and may have left a
+    /// tombstone.
+    DeleteAbsent,
+    /// A read; also a deletion that found a tombstone.
     Get,
     /// A blocking query: a read that waits for another version than the known one.
     Watch,
@@ -97,7 +100,7 @@ pub enum Kind {
 
 impl Kind {
     pub fn is_read(self) -> bool {
-        matches!(self, Self::Get | Self::Watch)
+        matches!(self, Self::Get | Self::Watch | Self::DeleteAbsent)
     }
 }
 

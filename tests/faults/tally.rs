@@ -45,7 +45,7 @@ impl Tally {
                 Kind::PutHeld(_) => "PUT replicas",
                 Kind::PutFor(_) => "PUT ttl",
                 Kind::PutIf => "PUT If-Match",
-                Kind::Delete => "DELETE",
+                Kind::Delete | Kind::DeleteAbsent => "DELETE",
                 Kind::Get => "GET",
                 Kind::Watch => "GET wait",
             };

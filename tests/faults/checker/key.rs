@@ -42,8 +42,10 @@ impl<'a> Key<'a> {
 
     /// The operations that may have made the key absent: deletions, and writes with a TTL.
     pub fn removals(&self) -> impl Iterator<Item = &'a Operation> {
-        let removes = |write: &&Operation| matches!(write.kind, Kind::Delete | Kind::PutFor(_));
-        self.writes.iter().copied().filter(removes)
+        let removes = |operation: &&Operation| {
+            matches!(operation.kind, Kind::Delete | Kind::DeleteAbsent | Kind::PutFor(_))
+        };
+        self.writes.iter().chain(&self.reads).copied().filter(removes)
     }
 
     /// The reads and acknowledged writes of each process, in the order in which they began. Each

@@ -60,8 +60,9 @@ fn goes_back(key: &Key, seen: &Operation, read: &Operation) -> bool {
     if read.value.is_some() {
         return key.write_seen_by(read).is_some_and(|write| loses(write, seen_write));
     }
-    let explains_absence =
-        |removal: &Operation| removal.began <= read.ended && !loses(removal, seen_write);
+    let explains_absence = |removal: &Operation| {
+        !std::ptr::eq(removal, read) && removal.began <= read.ended && !loses(removal, seen_write)
+    };
     seen_write.kind != Kind::Delete && !key.removals().any(explains_absence)
 }
 

@@ -109,6 +109,7 @@ impl Clients {
         // After a restart it is unknown which of the two processes has responded.
         let was_answered = !matches!(operation.outcome, Outcome::Refused(_) | Outcome::Unknown(_));
         if was_answered && target.incarnation() != incarnation {
+            operation.kind = kind;
             operation.outcome = Outcome::Unknown("the node was started meanwhile".into());
         }
 
@@ -172,7 +173,7 @@ fn request(
     let (method, query) = match kind {
         Kind::Get => ("GET", String::new()),
         Kind::Watch => ("GET", format!("?wait={}ms", WATCH_FOR.as_millis())),
-        Kind::Delete => ("DELETE", String::new()),
+        Kind::Delete | Kind::DeleteAbsent => ("DELETE", String::new()),
         Kind::Put | Kind::PutIf => ("PUT", String::new()),
         Kind::PutHeld(pods) => ("PUT", format!("?replicas={pods}&wait=1s")),
         Kind::PutFor(ms) => ("PUT", format!("?ttl={ms}ms")),
@@ -218,8 +219,8 @@ fn add_findings(operation: &mut Operation, response: &Response) {
     if operation.kind.is_read() && response.status == 200 {
         operation.value = Some(String::from_utf8_lossy(&response.body).into_owned());
     }
-    // A deletion that finds no value changes nothing: it has only read that the key is absent.
     if operation.kind == Kind::Delete && response.status == 404 {
-        operation.kind = Kind::Get;
+        let has_found_tombstone = response.header("Tombstone").is_some();
+        operation.kind = if has_found_tombstone { Kind::Get } else { Kind::DeleteAbsent };
     }
 }

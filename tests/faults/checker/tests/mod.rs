@@ -43,6 +43,18 @@ fn a_value_that_nobody_wrote_is_invented() {
 }
 
 #[test]
+fn a_deletion_of_an_absent_key_explains_only_the_loss_of_earlier_writes_on_other_nodes() {
+    let delete_absent = |story: Story, node| story.request(node, Kind::DeleteAbsent, None);
+
+    assert_eq!(delete_absent(story().put(0, "a"), 1).has_at_end(0, None).findings(), GOOD);
+    assert_eq!(delete_absent(story().put(0, "a"), 0).findings(), broken(Broken::Stale));
+    assert_eq!(
+        delete_absent(story(), 1).put(0, "a").has_at_end(0, None).findings(),
+        broken(Broken::Lost)
+    );
+}
+
+#[test]
 fn a_write_in_progress_may_be_read() {
     assert_eq!(story().put(0, "a").get(1, Some("a")).together().findings(), GOOD);
     assert_eq!(story().put(0, "a").unknown().get(1, Some("a")).findings(), GOOD);
