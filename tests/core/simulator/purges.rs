@@ -24,7 +24,11 @@ impl Simulator {
 
             let until = version.timestamp() + self.binding_ttl_ms(node);
             assert!(until < now, "node {node}, {key} {version}: purged too early");
-            self.check_may_purge(node, &key);
+
+            // No replica needs the tombstone of a value that has expired there too.
+            if !self.oracle.has_outlived_its_values(&key, version, now) {
+                self.check_may_purge(node, &key);
+            }
             self.counters.tombstones_purged += 1;
             if self.settings.deletes_stay {
                 self.check_stays_deleted(&key, version);
