@@ -117,7 +117,8 @@ cache "an unlisted pod counts like a listed one" membership/confirmations.rs 'wa
 cache "an unlisted pod never counts" membership/confirmations.rs 'wanted.saturating_sub(listed_able)' '0'
 cache "an answer without the pod is believed" membership/discovery.rs 'Self::Complete(_) | Self::NoRecords' 'Self::NoRecords'
 cache "the declared time is ignored" membership/discovery.rs 'dns_lag_ms(self.cache_ms)' 'dns_lag_ms(USUAL_CACHE_MS)'
-cache "peers that DNS reveals late get no time" lifecycle/readiness.rs 'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1'
+mutation "DNS cache: peers that DNS reveals late get no time" src/core/gossip/lifecycle/readiness.rs \
+    'stale_dns_at_ms + self.timeout.ms()' 'stale_dns_at_ms + 1' --lib lifecycle::readiness
 mutation "the only pod ends its hand-over at once" src/core/gossip/drain.rs '&& !awaits_successor' '' --test core_tests scheduler::discovery
 cache "a guest is taken for a new pod" membership/members.rs '&& summary.claimed.asks_for_addresses' ''
 replacement "the last copy does not wait" 'Some(_) if has_time_left &&' 'Some(_) if false && has_time_left &&'

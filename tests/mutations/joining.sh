@@ -51,7 +51,8 @@ site "any file counts as the map" lifecycle/readiness.rs 'Hold::begin(loaded == 
 site "an empty list makes a pod the only ready one" membership/group.rs '&& discovery.lists_us_as_ready()' ''
 site "a peer is written off at once" membership/group.rs 'heard_ms + discovery.lag_ms()' 'heard_ms'
 site "a degraded pod confirms that a key is absent" membership/confirmations.rs ' && !self.needs_peer' ''
-site "a peer that was forgotten passes for an old release" membership/members.rs 'member.process().is_some() && !member.is_load' '!member.is_load'
+mutation "a forgotten peer is called on its old connection" src/core/gossip/membership/members.rs \
+    'member.process().is_some() && !member.is_load' '!member.is_load' --test core_tests scheduler::discovery
 site "a guest's calls erase that it is a guest" membership/members.rs ' || earlier.is_some_and(|pod| pod.is_draining)' ''
 mutation "a pod that DNS denies claims the map" src/core/gossip/membership/group.rs 'members.discovery.is_unconfigured() && ' '' --lib readiness::
 

@@ -149,6 +149,16 @@ fn a_lone_foreign_address_counts_as_all_pods_only_if_one_process_keeps_answering
     assert_eq!(members.load_balanced(), Some(to_address(1)));
 }
 
+/// A peer tells its uptime only once on a connection, which may be older than the member's row.
+#[test]
+fn the_first_call_to_a_member_takes_a_new_connection() {
+    let mut members = members_after(&[Complete(to_addresses(&[OWN, 1]))]);
+    assert!(!members.may_reuse_connection(to_address(1)));
+
+    confirm(&mut members, 7);
+    assert!(members.may_reuse_connection(to_address(1)));
+}
+
 #[test]
 fn an_old_answer_does_not_tell_who_all_are() {
     let mut members = members_after(&[Complete(to_addresses(&[OWN, 1]))]);
