@@ -39,8 +39,12 @@ pub fn fresh_address() -> SocketAddr {
 pub fn free_port(addresses: &[IpAddr]) -> u16 {
     static TRIED: AtomicU32 = AtomicU32::new(0);
 
+    // Test programs that start together have adjacent ids, and may both use 127.0.0.1.
+    const PORTS_BETWEEN_PROCESSES: u32 = 997;
+    let first = std::process::id().wrapping_mul(PORTS_BETWEEN_PROCESSES);
+
     loop {
-        let offset = std::process::id().wrapping_add(TRIED.fetch_add(1, Relaxed)) % PORT_COUNT;
+        let offset = first.wrapping_add(TRIED.fetch_add(1, Relaxed)) % PORT_COUNT;
         let port = FIRST_PORT + offset as u16;
 
         if addresses.iter().all(|&ip| is_free((ip, port).into())) {
