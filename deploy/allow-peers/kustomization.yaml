@@ -6,16 +6,9 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
-  - ../component/policy
+  - networkpolicy.yaml
 components:
-  - ../component/roles
-patches:
-  - target: {kind: NetworkPolicy, labelSelector: gossip-sidecar/group=GROUP}
-    patch: |-
-      # The second rule opens all other ports to everybody.
-      - {op: remove, path: /spec/ingress/1}
-      # `check --service` asks the other pods on this port.
-      - {op: add, path: /spec/ingress/0/ports/-, value: {protocol: TCP, port: 46748}}
+  - ../internal/after-sidecar
 transformers:
-  - ../component/naming
-  - ../component/namespace
+  - ../internal/naming
+  - ../internal/namespace

@@ -1,5 +1,4 @@
-# A daily backup of an encrypted group. Without kustomize, apply a copy of this file: put in your group's name and your image of the
-# sidecar, and give the sidecar the map's size and memory limit.
+# A daily backup of a group. Without kustomize, apply a copy of this file, with your group's name for GROUP and your image of the sidecar.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -42,7 +41,7 @@ spec:
       template:
         metadata:
           labels:
-            # The pod is a guest, as in ../encryption/job.yaml.
+            # The pod is a guest, as in ../job.yaml.
             gossip-sidecar/guest-of: GROUP
             gossip-sidecar/guest-service: GROUP-gossip
             # A mesh's proxy could keep the Job from ending, and the group's peer port is outside the mesh.
@@ -78,7 +77,9 @@ spec:
                   valueFrom: {fieldRef: {fieldPath: "metadata.labels['gossip-sidecar/guest-service']"}}
                 - {name: DNS_CACHE_TIME, value: 30s}
                 - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
-                - {name: MAX_STORE_BYTES, value: 4MiB}
+                # Far more than the group's own limit, so that enlarging the map needs no change here. The pod takes only the memory
+                # that the map needs.
+                - {name: MAX_STORE_BYTES, value: 256MiB}
                 # After this time the export starts even without the map, so that it can fail and say why.
                 - {name: READY_TIMEOUT, value: 2m}
                 - {name: MY_JOB_NAME, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}}
@@ -86,8 +87,7 @@ spec:
                 - {name: MY_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
               volumeMounts:
                 - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
-              # The memory request follows the limit, so a patch needs only one number.
-              resources: {requests: {cpu: 5m}, limits: {memory: 32Mi}}
+              resources: {requests: {cpu: 5m, memory: 32Mi}, limits: {memory: 512Mi}}
               startupProbe:
                 exec:
                   command: ["/gossip-sidecar", "health", "--ready"]

@@ -27,6 +27,8 @@
 #               spec:
 #                 imagePullSecrets: [{name: my-registry}]
 #                 securityContext: {runAsUser: null, runAsGroup: null, fsGroup: null}    # only on OpenShift
+#                 initContainers:    # only for a map of more than 256 MiB, or a quota that has no room for a limit of 512Mi
+#                   - {name: gossip-sidecar, env: [{name: MAX_STORE_BYTES, value: 16Mi}], resources: {limits: {memory: 68Mi}}}
 #                 containers:
 #                   - name: keep
 #                     image: rclone/rclone    # any image with a shell and the usual tools
@@ -76,4 +78,4 @@ patches:
     patch: |-
       - {op: move, from: /ownLabels, path: /metadata/labels}
 transformers:
-  - ../component/namespace
+  - ../internal/namespace

@@ -1,13 +1,29 @@
-# Adds a PodDisruptionBudget for the group's pods. List it after ../sidecar; the README says when, under "Before production".
-# ../component includes this component.
+# Adds a PodDisruptionBudget for the group's pods. List it after ../sidecar.
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+#
+# Two budgets on one pod block every eviction, so the build fails if your resources have a budget too:
+#   If that budget covers the group's pods, remove this component. Yours does the same job if it leaves one pod running.
+#   If it covers only other pods, such as a database's, give it the label `gossip-sidecar/covers: other-pods`.
+# The build cannot see a budget that is applied separately, or that an outer overlay adds.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:
   - pdb.yaml
 components:
-  - ../component/roles
+  - ../internal/after-sidecar
+# These tests always fail, and kustomize prints their path.
+patches:
+  - target: {kind: DaemonSet, labelSelector: gossip-sidecar/workload}
+    patch: |-
+      - {op: test, path: /remove-the-component-budget-because-a-drain-evicts-no-pod-of-a-daemonset, value: true}
+  - target: {kind: PodDisruptionBudget, labelSelector: "gossip-sidecar/group!=GROUP,gossip-sidecar/covers!=other-pods"}
+    patch: |-
+      - op: test
+        path: >-
+          /You have a PodDisruptionBudget already, and two on one pod block every eviction. If yours covers the group's pods, remove the
+          component budget. Otherwise give yours the label gossip-sidecar/covers: other-pods
+        value: true
 transformers:
-  - ../component/naming
-  - ../component/namespace
+  - ../internal/naming
+  - ../internal/namespace

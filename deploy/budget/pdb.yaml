@@ -1,10 +1,4 @@
 # A node drain evicts only one pod at a time, so that each pod can hand its writes to the others.
-#
-# If two budgets select the same pod, evictions fail ("This pod has more than one PodDisruptionBudget, which the eviction
-# subresource does not support"). If you use ../component and have a budget of your own, remove this one in your kustomization.yaml:
-#   patches:
-#     - target: {kind: PodDisruptionBudget, labelSelector: gossip-sidecar/group}
-#       patch: "{$patch: delete, kind: PodDisruptionBudget, metadata: {name: any}}"
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

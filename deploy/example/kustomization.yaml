@@ -1,6 +1,6 @@
-# Adds the sidecar to an unchanged Deployment, and sets the sidecar's image. This example needs no key, so it has a network
-# policy. For a workload in production, follow the README instead.
+# Adds the sidecar to an unchanged Deployment, and sets the sidecar's image. The README shows how to do that for your application.
 #
+#   head -c 32 /dev/urandom | base64 | kubectl create secret generic my-shop-gossip --from-file=gossip.keys=/dev/stdin
 #   kubectl apply -k deploy/example
 #   kubectl rollout status deployment/my-shop
 #   kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
@@ -9,9 +9,8 @@ kind: Kustomization
 resources:
   - deployment.yaml
 components:
-  - ../component
-  - ../ready
-  # - ../encryption   # recommended; create its Secret first
+  - ../sidecar
+  - ../budget
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

@@ -1,5 +1,5 @@
 # Sets `fsGroup: 65532` in the group's pods, unless they have an fsGroup, so that the sidecar can write to a volume that belongs to
-# root. For any kind of workload; list it after ../sidecar.
+# root. List it after ../sidecar.
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
@@ -7,7 +7,7 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
-  - ../component/after-sidecar
+  - ../internal/after-sidecar
 patches:
   # A temporary annotation tells whether the workload has its own field, since copying a missing field gives null.
   - target: &workloads {labelSelector: gossip-sidecar/workload}

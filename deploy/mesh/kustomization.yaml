@@ -11,7 +11,7 @@
 # The probes' port is excluded too, but Istio still sends the probes through its proxy. So while a slow init container delays such a
 # proxy, the sidecar's liveness probe fails, and Kubernetes restarts the sidecar. ../README.md has a patch that removes the probe.
 #
-# The mesh does not encrypt an excluded port, so this component includes ../encryption. Create the key's Secret first.
+# The mesh does not encrypt an excluded port, so only the group's key protects this traffic.
 #
 # Ports that your pod template already excludes stay excluded. But the annotations override exclusions for a whole mesh or
 # namespace, so repeat those ports in the pod template. The annotations follow the documentation of both meshes, and were tested
@@ -21,9 +21,9 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
-  - ../encryption
+  - ../internal/after-sidecar
 patches:
-  - target: &workloads {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
+  - target: &workloads {labelSelector: gossip-sidecar/workload}
     patch: |-
       kind: Deployment
       metadata: {name: any}

@@ -11,16 +11,17 @@
 # telling your program to reload, by an HTTP request or a signal.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../internal/after-sidecar
 patches:
   - path: containers.yaml
-    target: &workloads {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
+    target: &workloads {labelSelector: gossip-sidecar/workload}
 
   # The mirror's containers copy fields from the sidecar of their own workload, because a base may have changed the sidecar's values.
   # A JSON patch finds CLIENT_PORT only by position, and the sidecar's variables must keep theirs. So make a temporary copy of the
-  # sidecar, which the patch above has moved to the front. The test fails if the workload has no sidecar.
+  # sidecar, which the patch above has moved to the front.
   - target: *workloads
     patch: |-
-      - {op: test, path: /spec/template/spec/initContainers/0/restartPolicy, value: Always}
       - {op: copy, from: /spec/template/spec/initContainers/0, path: /spec/template/spec/initContainers/0}
       - {op: replace, path: /spec/template/spec/initContainers/0/name, value: gossip-temporary}
 

@@ -15,7 +15,7 @@ kind: Component
 components:
   - sidecar
 patches:
-  - target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
+  - target: {labelSelector: gossip-sidecar/workload}
     patch: |-
       apiVersion: apps/v1
       kind: Deployment

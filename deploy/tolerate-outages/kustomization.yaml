@@ -1,5 +1,5 @@
 # Keeps the group's pods on a node that is down, however long. Otherwise Kubernetes evicts them after about six minutes, and deletes the
-# emptyDirs of ../snapshots with them. For any kind of workload; list it after ../sidecar.
+# emptyDirs of ../snapshots with them. List it after ../sidecar.
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
@@ -7,7 +7,7 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
-  - ../component/after-sidecar
+  - ../internal/after-sidecar
 patches:
   # A merge patch would replace the workload's own tolerations, and a JSON patch needs a list to add to. A temporary annotation tells
   # whether there is one, since copying a missing field gives null.

@@ -2,17 +2,7 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
-  - ../../component/roles
-configurations:
-  - names.yaml
-patches:
-  # These tests always fail, as in ../../component/roles.
-  - target: {kind: StatefulSet|DaemonSet, labelSelector: gossip-sidecar/workload}
-    patch: |-
-      - {op: test, path: /take-the-component-backup-from-the-folder-statefulset-or-daemonset, value: true}
-  - target: {kind: Deployment, labelSelector: "!gossip-sidecar/encryption", annotationSelector: config.kubernetes.io/path!=bystander}
-    patch: |-
-      - {op: test, path: /the-component-backup-needs-the-groups-key-so-list-sidecar-or-encryption-before-it, value: true}
+  - ../../internal/after-sidecar
 # Names and images come from the workload's pod, because a base may have changed them.
 replacements:
   # For the patches of ../kustomization.yaml.
@@ -54,7 +44,7 @@ replacements:
       - select: &both {labelSelector: gossip-sidecar/backup-of=GROUP}
         fieldPaths: [metadata.name]
         options: {delimiter: "-", index: 0}
-      # This annotation marks the objects for ../kustomization.yaml. The transformers in ../../component/namespace remove it.
+      # This annotation marks the objects for ../kustomization.yaml. The transformers in ../../internal/namespace remove it.
       - select: *both
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}

@@ -1,3 +1,4 @@
+# head -c 32 /dev/urandom | base64 | kubectl create secret generic my-agent-gossip --from-file=gossip.keys=/dev/stdin
 # kubectl apply -k deploy/example/daemonset
 # kubectl rollout status daemonset/my-agent
 # kubectl exec daemonset/my-agent -c gossip-sidecar -- /gossip-sidecar check
@@ -6,8 +7,7 @@ kind: Kustomization
 resources:
   - daemonset.yaml
 components:
-  - ../../daemonset
-  # - ../../daemonset/encryption   # recommended; create its Secret first
+  - ../../daemonset/sidecar
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

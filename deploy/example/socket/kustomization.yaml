@@ -3,15 +3,16 @@
 #
 #   curl --unix-socket /run/gossip/http.sock http://localhost/map/greeting
 #
+# Create the key first, as in ../kustomization.yaml.
+#
 # After the roll-out: kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
   - deployment.yaml
 components:
-  - ../../component
-  - ../../ready
-  # - ../../encryption   # recommended; create its Secret first
+  - ../../sidecar
+  - ../../budget
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

@@ -1,3 +1,4 @@
+# head -c 32 /dev/urandom | base64 | kubectl create secret generic my-queue-gossip --from-file=gossip.keys=/dev/stdin
 # kubectl apply -k deploy/example/statefulset
 # kubectl rollout status statefulset/my-queue
 # kubectl exec statefulset/my-queue -c gossip-sidecar -- /gossip-sidecar check
@@ -6,9 +7,8 @@ kind: Kustomization
 resources:
   - statefulset.yaml
 components:
-  - ../../statefulset
-  - ../../statefulset/ready
-  # - ../../statefulset/encryption   # recommended; create its Secret first
+  - ../../statefulset/sidecar
+  - ../../budget
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

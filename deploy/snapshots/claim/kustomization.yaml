@@ -23,10 +23,9 @@ kind: Component
 resources:
   - claim.yaml
 components:
-  - ../../component/roles
   - ../sidecar
 patches:
-  - target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
+  - target: {labelSelector: gossip-sidecar/workload}
     patch: |-
       apiVersion: apps/v1
       kind: Deployment
@@ -39,27 +38,12 @@ patches:
                 persistentVolumeClaim:
                   claimName: GROUP-gossip
 replacements:
-  - source:
-      kind: MainWorkload
-      fieldPath: metadata.name
+  - source: {kind: MainWorkload, fieldPath: metadata.name}
     targets:
-      - select: {kind: PersistentVolumeClaim, name: GROUP-gossip}
-        fieldPaths: [metadata.labels.gossip-sidecar/group]
-      # This annotation marks the objects for the transformers in ../../component/namespace, which remove it afterwards.
-      - select: {kind: GroupWorkload}
-        fieldPaths: [metadata.annotations.gossip-sidecar/place]
-        options: {create: true}
-      - select: {kind: PersistentVolumeClaim, name: GROUP-gossip}
-        fieldPaths: [metadata.annotations.gossip-sidecar/place]
-        options: {create: true}
       - select: {kind: GroupWorkload}
         fieldPaths: ["spec.template.spec.volumes.[name=gossip-snapshot].persistentVolumeClaim.claimName"]
         # Replaces the part before the first hyphen.
         options: {delimiter: "-", index: 0}
-      # Rename last, since the rules above select by name.
-      - select: {kind: PersistentVolumeClaim, name: GROUP-gossip}
-        fieldPaths: [metadata.name]
-        options: {delimiter: "-", index: 0}
-# kustomize runs transformers after replacements.
 transformers:
-  - ../../component/namespace
+  - ../../internal/naming
+  - ../../internal/namespace

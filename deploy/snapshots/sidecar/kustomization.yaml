@@ -1,14 +1,11 @@
 # Internal: the part that deploy/snapshots and its variants claim and node share. Each of those components adds its own volume.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
+components:
+  - ../../internal/after-sidecar
 patches:
-  - path: sidecar.yaml
-    target: {kind: Deployment, annotationSelector: config.kubernetes.io/path!=bystander}
-  # Encryption and snapshots together need more memory than either alone. ../../encryption has the same patch, so the order of the
-  # two components does not matter.
-  - target: {kind: Deployment, labelSelector: gossip-sidecar/encryption, annotationSelector: config.kubernetes.io/path!=bystander}
+  - target: {labelSelector: gossip-sidecar/workload}
     patch: |-
-      apiVersion: apps/v1
       kind: Deployment
       metadata: {name: any}
       spec:
@@ -16,4 +13,8 @@ patches:
           spec:
             initContainers:
               - name: gossip-sidecar
+                env: [{name: SNAPSHOT_FILE, value: /snapshot/map}]
+                # Mount a folder, not a file: the sidecar keeps other files beside the snapshot.
+                volumeMounts: [{name: gossip-snapshot, mountPath: /snapshot}]
+                # gossip-sidecar sizing --max-store-bytes 4MiB --gossip-key-file any --snapshot-file any
                 resources: {requests: {memory: 33Mi}, limits: {memory: 33Mi}}

@@ -1,7 +1,0 @@
-# ../../allow-peers for a DaemonSet.
-apiVersion: kustomize.config.k8s.io/v1alpha1
-kind: Component
-components:
-  - ../as-deployment
-  - ../../allow-peers
-  - ../as-daemonset

@@ -1,0 +1,5 @@
+# For every component that adds objects with the label gossip-sidecar/group.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - transformer.yaml

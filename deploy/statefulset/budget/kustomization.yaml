@@ -1,7 +1,0 @@
-# ../../budget for a StatefulSet.
-apiVersion: kustomize.config.k8s.io/v1alpha1
-kind: Component
-components:
-  - ../as-deployment
-  - ../../budget
-  - ../as-statefulset
