@@ -66,14 +66,14 @@ patches:
   - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: tolerations}
     patch: |-
       - {op: copy, from: /metadata/labels/tolerations, path: /spec/jobTemplate/spec/template/spec/tolerations}
-  # Rules about other pods could leave no node for the backup. Adding a field first lets its removal always succeed.
+  # Only the affinity to nodes is taken, because rules about other pods could leave no node for the backup.
   - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: "affinity,affinity!=null"}
     patch: |-
-      - {op: add, path: /metadata/labels/affinity/podAntiAffinity, value: {}}
-      - {op: remove, path: /metadata/labels/affinity/podAntiAffinity}
-      - {op: add, path: /metadata/labels/affinity/podAffinity, value: {}}
-      - {op: remove, path: /metadata/labels/affinity/podAffinity}
-      - {op: copy, from: /metadata/labels/affinity, path: /spec/jobTemplate/spec/template/spec/affinity}
+      - {op: copy, from: /metadata/labels/affinity/nodeAffinity, path: /metadata/labels/nodeAffinity}
+  - target: {kind: CronJob, annotationSelector: gossip-sidecar/place, labelSelector: "nodeAffinity,nodeAffinity!=null"}
+    patch: |-
+      - {op: add, path: /spec/jobTemplate/spec/template/spec/affinity, value: {}}
+      - {op: copy, from: /metadata/labels/nodeAffinity, path: /spec/jobTemplate/spec/template/spec/affinity/nodeAffinity}
   - target: *cronjob
     patch: |-
       - {op: move, from: /ownLabels, path: /metadata/labels}

@@ -7,7 +7,8 @@ from harness.pages import blocks
 from harness.report import check
 
 PAGES = ["README.md", *sorted(ROOT.glob("docs/**/*.md")), "deploy/README.md"]
-COMPONENT_FOR = {"Deployment": "component", "StatefulSet": "statefulset", "DaemonSet": "daemonset"}
+SIDECAR_FOR = {"Deployment": "sidecar", "StatefulSet": "statefulset/sidecar", "DaemonSet": "daemonset/sidecar"}
+SCHEDULED_KINDS = ["Deployment", "StatefulSet"]
 GROUP_LABEL = "gossip-sidecar/group"
 MESH_ANNOTATIONS = [
     "traffic.sidecar.istio.io/excludeInboundPorts",
@@ -40,10 +41,6 @@ def shop(name="my-shop", metadata=None, **pod_fields):
 
 def check_refusal(text, done, words):
     check(done.returncode != 0 and words in done.stderr, f"{text} fails the build", done.stderr)
-
-
-def folders_for(kind, *parts):
-    return [it if kind == "Deployment" else f"{COMPONENT_FOR[kind]}/{it}" for it in parts]
 
 
 def documented_patches(words, *, uncommented=False):

@@ -1,24 +1,25 @@
 """The component deploy/backup finds its group by itself, and leaves everything else alone.
 
-Usage: tests/manifests/backup.py    Needs PyYAML, kubernetes-validate, and kubectl or kustomize.
+Usage: tests/manifests/backup.py BINARY    Needs PyYAML, kubernetes-validate, and kubectl or kustomize.
 The last line is the verdict: "backup: N passed, N failed".
 """
 
 import re
+import sys
 import textwrap
 
 import kubernetes_validate
 import yaml
 from application import (
-    COMPONENT_FOR,
     GROUP_LABEL,
+    SIDECAR_FOR,
     check_refusal,
     documented_patches,
-    folders_for,
     shop,
     workload,
 )
 from harness import ROOT
+from harness.commands import run
 from harness.manifests import (
     init_container,
     kustomize,
@@ -31,6 +32,7 @@ from harness.manifests import (
 )
 from harness.report import check, run_tests, same, suite, tests_in
 
+BINARY = sys.argv[1]
 FOLDER = ROOT / "deploy/backup"
 INSTALL = ["sidecar", "backup"]
 IMAGES = [{"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar", "newTag": "9"}]
@@ -60,7 +62,7 @@ def volume_of(owner, name):
 def check_fits_group(text, objects):
     claim, cronjob = backup_in(objects)
     job = job_in(objects)
-    main = next(it for it in objects if it["kind"] in COMPONENT_FOR and it["metadata"]["name"].endswith("my-shop"))
+    main = next(it for it in objects if it["kind"] in SIDECAR_FOR and it["metadata"]["name"].endswith("my-shop"))
     [service] = [it for it in objects if it["kind"] == "Service" and GROUP_LABEL in it["metadata"]["labels"]]
 
     found = {
@@ -83,13 +85,13 @@ def check_fits_group(text, objects):
 
 
 def test_each_kind_gets_a_backup_and_stays_as_it_was():
-    for kind in COMPONENT_FOR:
+    for kind, sidecar in SIDECAR_FOR.items():
         for metadata in [{}, {"namespace": "2024"}]:
             application = [workload(kind, "my-shop", **metadata)]
-            found = kustomize(layer(application, folders_for(kind, *INSTALL), images=IMAGES))
+            found = kustomize(layer(application, [sidecar, "backup"], images=IMAGES))
             check_fits_group(f"a {kind} with {metadata}", found)
 
-            without = kustomize(layer(application, folders_for(kind, "sidecar"), images=IMAGES))
+            without = kustomize(layer(application, [sidecar], images=IMAGES))
             same("and all other objects are unchanged", [it for it in found if not is_of_backup(it)], without)
 
 
@@ -158,40 +160,38 @@ def test_the_pod_pulls_and_runs_where_the_workload_does():
     for own, added in [
         (taken, taken),
         ({"affinity": on_arm | apart}, {"affinity": on_arm}),
-        ({"affinity": apart}, {"affinity": {}}),
+        ({"affinity": apart}, {}),
         ({"affinity": None, "hostNetwork": True, "securityContext": {"runAsUser": 0}}, {}),
     ]:
         found = pod_of(job_in(kustomize(layer([shop(**own)], INSTALL))))["spec"]
         same(f"of {list(own)}, the pod takes {list(added)}", found, plain | added)
 
 
-def test_mistakes_fail_the_build():
-    for components in [["backup"], ["component", "ready", "backup"], ["backup", "sidecar"]]:
-        check_refusal(f"the list {components}", try_to_kustomize(layer([shop()], components)), "needs-the-groups-key")
-
-    queue = [workload("StatefulSet")]
-    done = try_to_kustomize(layer(queue, ["statefulset", "statefulset/backup"]))
-    check_refusal("a StatefulSet without a key", done, "needs-the-groups-key")
-    check_refusal("the folder of another kind", try_to_kustomize(layer(queue, ["statefulset/sidecar", "backup"])), "from-the-folder")
-
+def test_a_name_that_is_too_long_fails_the_build():
     check_refusal("a name of 39 characters", try_to_kustomize(layer([workload(name="a" * 39)], INSTALL)), "at-most-38-characters")
     _, cronjob = backup_in(kustomize(layer([workload(name="a" * 38)], INSTALL)))
     same("a name of 38 gives the longest that a CronJob may have", len(cronjob["metadata"]["name"]), 52)
 
 
-def test_only_the_patch_for_a_larger_map_changes_the_backup():
+def test_the_manuals_patches_leave_the_backup_alone():
     components = [*INSTALL, "mirror", "one-per-node", "snapshots/node"]
     application = [shop(metadata={"namespace": "prod"})]
     unpatched = backup_in(kustomize(layer(application, components)))
 
     for patches in documented_patches("target"):
-        found = kustomize(layer(application, components, patches=patches))
-        if "MAX_STORE_BYTES" in str(patches):
-            [group] = [it for it in found if it["kind"] == "Deployment"]
-            limits = [(settings_of(it)["MAX_STORE_BYTES"], init_container(it)["resources"]["limits"]) for it in [job_in(found), group]]
-            same("a larger map gives the backup the group's limits", *limits)
-        elif "my-shop-v2-gossip" not in str(patches):
-            same(f"a patch for {patches[0]['target']} leaves the backup alone", backup_in(found), unpatched)
+        if "my-shop-v2-gossip" not in str(patches):
+            found = backup_in(kustomize(layer(application, components, patches=patches)))
+            same(f"a patch for {patches[0]['target']} leaves the backup alone", found, unpatched)
+
+
+def test_the_backup_has_room_for_the_size_that_the_manual_promises():
+    [mebibytes] = re.findall(r"room for a map of (\d+) MiB", (ROOT / "docs/OPERATIONS.md").read_text())
+    job = job_in(kustomize(layer([shop()], INSTALL)))
+    same("the backup's size limit", settings_of(job)["MAX_STORE_BYTES"], f"{mebibytes}MiB")
+
+    [needed] = re.findall(r"(\d+) MiB +limits.memory", run(BINARY, "sizing", env=settings_of(job)))
+    given = init_container(job)["resources"]["limits"]["memory"]
+    check(int(given.removesuffix("Mi")) >= int(needed), f"{given} cover that map", f"{needed} MiB are needed")
 
 
 def test_the_patches_in_the_components_comment_apply():

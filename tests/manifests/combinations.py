@@ -31,7 +31,7 @@ APPLICATION["metadata"]["labels"] = {"gossip-sidecar/role": "main"}
 
 README = block("README.md", "components:")
 KUSTOMIZATIONS = [it for page in PAGES for it in blocks(page, "yaml") if re.search(r"deploy/sidecar\n(.*\n)*images:", it)]
-PATCHES = patch_blocks()
+PATCHES = [it for it in patch_blocks() if "kind: DaemonSet" not in it]
 LARGER_MAP, DEFAULTS = (block("docs/KUBERNETES.md", words) for words in ["MAX_STORE_BYTES", "DEFAULTS_DIR"])
 
 # One patch renames the group's Services, and this one replaces them with those of another group.
@@ -45,7 +45,7 @@ def render(kustomization, *patches):
     """The objects, in the folders that the kustomization expects. The mirror is there for its patches."""
     [path] = re.findall(r"^# (\S+)/kustomization.yaml$", kustomization, re.MULTILINE) or ["my-shop-gossip"]
     [resource] = yaml.safe_load(kustomization)["resources"]
-    text = re.sub(r"(  - \S+/deploy/)(sidecar|component)\n", r"\g<0>\1mirror\n", kustomization) + "".join(patches)
+    text = re.sub(r"(  - \S+/deploy/)sidecar\n", r"\g<0>\1mirror\n", kustomization) + "".join(patches)
 
     with repository({f"{path}/kustomization.yaml": text} | application_in(f"{path}/{resource}", APPLICATION, namespace="shop")) as top:
         return output_of(attempt(*KUSTOMIZE, top / path))
@@ -93,10 +93,9 @@ def test_a_patch_under_another_key_fails():
 def test_patches_take_effect_together():
     """Together, the patches change exactly what each changes alone. If two set one field, the last wins."""
     switched_off = block("docs/EDGE.md", "deploy/one-per-node").replace("deploy/snapshots", "deploy/snapshots/node")
-    without_encryption = README.replace("deploy/sidecar", "deploy/component")
     effective = set()
 
-    for kustomization in [*KUSTOMIZATIONS, switched_off, without_encryption]:
+    for kustomization in [*KUSTOMIZATIONS, switched_off]:
         plain = fields(render(kustomization))
         effects = {patch: changes(plain, fields(render(kustomization, patch))) for patch in PATCHES}
         effective |= {patch for patch in PATCHES if effects[patch]}

@@ -4,7 +4,6 @@ Usage: tests/manifests/overlays.py    Needs PyYAML, git, and kubectl or kustomiz
 The last line is the verdict: "overlays: N passed, N failed".
 """
 
-import itertools
 import os
 import re
 import shutil
@@ -13,11 +12,11 @@ from pathlib import Path
 
 import yaml
 from application import (
-    COMPONENT_FOR,
     GROUP_LABEL,
     MESH_ANNOTATIONS,
+    SCHEDULED_KINDS,
+    SIDECAR_FOR,
     documented_patches,
-    folders_for,
     workload,
 )
 from harness import ROOT
@@ -36,7 +35,6 @@ from harness.pages import block
 from harness.report import run_tests, same, suite, tests_in
 
 READY_LABEL = "gossip-sidecar/ready-of"
-READY_COMPONENTS_FOR = {"Deployment": ["component", "ready"], "StatefulSet": ["statefulset", "statefulset/ready"]}
 
 # Objects that kustomize is eager to rewrite: they have no namespace, or refer to others by name.
 NEIGHBOURS = """
@@ -81,7 +79,11 @@ def one(documents, kind):
 
 
 def is_added(document):
-    return GROUP_LABEL in document["metadata"].get("labels", {})
+    return bool({GROUP_LABEL, READY_LABEL} & document["metadata"].get("labels", {}).keys())
+
+
+def gossip_service(documents):
+    return one([it for it in documents if GROUP_LABEL in it["metadata"].get("labels", {})], "Service")
 
 
 def json_patch(kind, operation, path, value):
@@ -89,30 +91,30 @@ def json_patch(kind, operation, path, value):
 
 
 def test_objects_land_beside_the_workload():
-    for kind, component in COMPONENT_FOR.items():
+    for kind, sidecar in SIDECAR_FOR.items():
         for namespace in [None, "default", "prod", "2024"]:
             metadata = {"namespace": namespace} if namespace else {}
-            documents = render([workload(kind, **metadata)], [component])
+            documents = render([workload(kind, **metadata)], [sidecar])
             found = {it["metadata"].get("namespace") for it in documents}
             same(f"a {kind} in the namespace {namespace}: all objects are there", found, {namespace})
             same("and none keeps an annotation", [it for it in documents if "annotations" in it["metadata"]], [])
 
-    documents = render([workload(namespace="prod")], ["component"], namespace="staging")
+    documents = render([workload(namespace="prod")], ["sidecar"], namespace="staging")
     same("the kustomization's namespace wins", {it["metadata"]["namespace"] for it in documents}, {"staging"})
 
-    other_group = render([workload("StatefulSet", "queue", namespace="queues")], ["statefulset"])
-    documents = render([workload(namespace="prod"), *other_group], ["component"])
+    other_group = render([workload("StatefulSet", "queue", namespace="queues")], ["statefulset/sidecar"])
+    documents = render([workload(namespace="prod"), *other_group], ["sidecar"])
     same("another group stays as it is", [it for it in other_group if it not in documents], [])
 
 
 def test_nothing_of_the_users_changes():
-    for kind, component in COMPONENT_FOR.items():
+    for kind, sidecar in SIDECAR_FOR.items():
         for metadata in [{}, {"namespace": "prod"}]:
             for fields in [{}, {"namePrefix": "staging-"}]:
                 name = f"a {kind} with {metadata | fields}"
                 given = [workload(kind, **metadata), *yaml.safe_load(NEIGHBOURS)]
                 without = render(given, [], **fields)
-                documents = render(given, [component], **fields)
+                documents = render(given, [sidecar], **fields)
 
                 neighbours = [it for it in documents if it["kind"] != kind and not is_added(it)]
                 same(f"{name}: its neighbours stay", neighbours, [it for it in without if it["kind"] != kind])
@@ -120,7 +122,7 @@ def test_nothing_of_the_users_changes():
                 migrate = init_container(one(documents, kind), "migrate")
                 same(f"{name}: its init container stays", migrate, init_container(one(without, kind), "migrate"))
 
-                service = one(filter(is_added, documents), "Service")["metadata"]["name"]
+                service = gossip_service(documents)["metadata"]["name"]
                 looked_up = settings_of(one(documents, kind))["SERVICE_DNS_NAME"]
                 same(f"{name}: the sidecar looks up its Service", looked_up, f"{service}.prod.svc.cluster.local.")
 
@@ -129,28 +131,28 @@ def test_the_claim_lands_beside_the_workload():
     theirs = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "uploads"}}
     never_pruned = {"argocd.argoproj.io/sync-options": "Prune=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
 
-    for kind, component in COMPONENT_FOR.items():
+    for kind, sidecar in SIDECAR_FOR.items():
         for namespace, fields in [(None, {}), ("2024", {}), ("prod", {"namePrefix": "new-"}), ("prod", {"namespace": "staging"})]:
             name = f"a {kind} in the namespace {namespace} with {fields}"
             given = [workload(kind, **({"namespace": namespace} if namespace else {})), theirs]
-            documents = render(given, [component, *folders_for(kind, "snapshots/claim")], **fields)
+            documents = render(given, [sidecar, "snapshots/claim"], **fields)
 
             claim = one(filter(is_added, documents), "PersistentVolumeClaim")["metadata"]
             same(f"{name}: neither Argo CD nor Flux prunes the claim", claim.pop("annotations"), never_pruned)
-            same(f"{name}: the claim is named, labelled and placed like the Service", claim, one(documents, "Service")["metadata"])
+            same(f"{name}: the claim is named, labelled and placed like the Service", claim, gossip_service(documents)["metadata"])
             same(f"{name}: that is beside the workload", claim.get("namespace"), one(documents, kind)["metadata"].get("namespace"))
 
-            [volume] = pod_of(one(documents, kind))["spec"]["volumes"]
+            [volume, _] = pod_of(one(documents, kind))["spec"]["volumes"]
             same(f"{name}: the pods mount it", volume["persistentVolumeClaim"]["claimName"], claim["name"])
             same(f"{name}: another claim stays", render([theirs], [], **fields)[0] in documents, True)
 
 
 def test_patches_for_released_versions_apply():
     def patched(patch):
-        return render([workload(namespace="prod")], ["component"], patches=[patch], namePrefix="new-")
+        return render([workload(namespace="prod")], ["sidecar"], patches=[patch], namePrefix="new-")
 
     patch = {"patch": "{apiVersion: v1, kind: Service, metadata: {name: shop-gossip, labels: {team: a}}}"}
-    same("a patch that names no namespace finds the Service", one(patched(patch), "Service")["metadata"]["labels"]["team"], "a")
+    same("a patch that names no namespace finds the Service", gossip_service(patched(patch))["metadata"]["labels"]["team"], "a")
 
     def looked_up(patch):
         return settings_of(one(patched(patch), "Deployment"))["SERVICE_DNS_NAME"]
@@ -159,10 +161,10 @@ def test_patches_for_released_versions_apply():
     same("a patch may replace all annotations of the pods", looked_up(patch), "new-shop-gossip.prod.svc.cluster.local.")
 
     variables = "/spec/template/spec/initContainers/0/env"
-    patch = json_patch("Deployment", "replace", f"{variables}/6/value", "shared")
+    patch = json_patch("Deployment", "replace", f"{variables}/8/value", "shared")
     same("GOSSIP_SERVICE is patched by its position", looked_up(patch), "shared.prod.svc.cluster.local.")
 
-    patch = json_patch("Deployment", "replace", f"{variables}/7/value", "$(GOSSIP_SERVICE).$(MY_POD_NAMESPACE).svc.edge.")
+    patch = json_patch("Deployment", "replace", f"{variables}/9/value", "$(GOSSIP_SERVICE).$(MY_POD_NAMESPACE).svc.edge.")
     same("SERVICE_DNS_NAME is patched by its position", looked_up(patch), "new-shop-gossip.prod.svc.edge.")
 
     sidecar = {"name": "gossip-sidecar", "env": [{"name": "GOSSIP_SERVICE", "value": "shared"}]}
@@ -171,23 +173,15 @@ def test_patches_for_released_versions_apply():
 
 
 def test_the_mesh_leaves_our_ports_alone():
-    for kind, component in COMPONENT_FOR.items():
-        sidecar, encryption, mesh = folders_for(kind, "sidecar", "encryption", "mesh")
-        for components in [[sidecar, mesh], [component, mesh], [component, encryption, mesh]]:
-            meshed = one(render([workload(kind)], components), kind)
-            pod = pod_of(meshed)
-
-            lists = [pod["metadata"]["annotations"][name] for name in MESH_ANNOTATIONS]
-            same(f"{components}: both ports are excluded", lists, ["46747,46748"] * len(MESH_ANNOTATIONS))
-
-            secrets = [volume["secret"]["secretName"] for volume in pod["spec"]["volumes"]]
-            same(f"{components}: the key is required", (secrets, settings_of(meshed)["GOSSIP_KEY_MODE"]), (["shop-gossip"], "require"))
+    for kind, sidecar in SIDECAR_FOR.items():
+        annotations = pod_of(one(render([workload(kind)], [sidecar, "mesh"]), kind))["metadata"]["annotations"]
+        same(f"a {kind}: both ports are excluded", [annotations[name] for name in MESH_ANNOTATIONS], ["46747,46748"] * 4)
 
     for name in MESH_ANNOTATIONS:
         for ports in ["5432", "5432,6379"]:
             given = workload()
             pod_of(given)["metadata"]["annotations"] = {name: ports}
-            pod = pod_of(one(render([given], ["component", "mesh"]), "Deployment"))
+            pod = pod_of(one(render([given], ["sidecar", "mesh"]), "Deployment"))
             same(f"{name} keeps {ports}", pod["metadata"]["annotations"][name], f"46747,46748,{ports}")
 
 
@@ -210,48 +204,18 @@ def check_ready_service(text, documents, kind, name):
 
 
 def test_the_ready_service_follows_the_workload():
-    for kind, components in READY_COMPONENTS_FOR.items():
+    for kind, sidecar in SIDECAR_FOR.items():
         for metadata, fields, name in [
             ({}, {}, "shop-ready"),
             ({"namespace": "2024"}, {}, "shop-ready"),
             ({"namespace": "prod"}, {"namespace": "staging"}, "shop-ready"),
             ({"namespace": "prod"}, {"namePrefix": "new-", "nameSuffix": "-v2"}, "new-shop-ready-v2"),
         ]:
-            text = f"a {kind} with {metadata} and {fields}"
-            given = [workload(kind, **metadata), *yaml.safe_load(NEIGHBOURS)]
-            documents, without = render(given, components, **fields), render(given, components[:1], **fields)
-            check_ready_service(text, documents, kind, name)
+            documents = render([workload(kind, **metadata), *yaml.safe_load(NEIGHBOURS)], [sidecar], **fields)
+            check_ready_service(f"a {kind} with {metadata} and {fields}", documents, kind, name)
 
-            others = [it for it in documents if it["kind"] != kind and it != ready_service(documents)]
-            same(f"{text}: the other objects stay", others, [it for it in without if it["kind"] != kind])
-
-            before, after = (init_container(one(it, kind), "gossip-sidecar")["env"] for it in [without, documents])
-            same(f"{text}: the other variables keep their positions", after[: len(before)], before)
-
-    documents = render([workload(name="x" * 56)], ["component", "ready"])
+    documents = render([workload(name="x" * 56)], ["sidecar"])
     same("the ready Service fits with the longest name", len(ready_service(documents)["metadata"]["name"]) <= 63, True)
-
-
-def test_the_ready_service_goes_with_the_other_components():
-    for kind, (component, ready) in READY_COMPONENTS_FOR.items():
-        for others in [["encryption", "snapshots"], ["mesh", "snapshots/claim"]]:
-            for order in itertools.permutations([ready, *folders_for(kind, *others)]):
-                documents = render([workload(kind, namespace="prod")], [component, *order], namePrefix="new-")
-                check_ready_service(" and ".join(order), documents, kind, "new-shop-ready")
-
-
-def test_the_ready_service_is_added_to_a_base():
-    base = render([workload()], ["component"], namePrefix="new-")
-    pod = pod_of(one(base, "Deployment"))
-    pod["metadata"]["labels"][GROUP_LABEL] = "shared"
-    pod["spec"]["initContainers"].reverse()
-    init_container(one(base, "Deployment"), "gossip-sidecar")["startupProbe"] |= {"periodSeconds": 5, "failureThreshold": 20}
-
-    documents = render(base, ["ready"])
-    check_ready_service("a base with another name, group, order and probe", documents, "Deployment", "new-shop-ready")
-
-    migrate = init_container(one(documents, "Deployment"), "migrate")
-    same("the base's init container stays", migrate, init_container(workload(), "migrate"))
 
 
 def test_the_ready_service_goes_with_patches():
@@ -261,32 +225,32 @@ def test_the_ready_service_goes_with_patches():
 
     rename = json_patch("Service", "replace", "/metadata/name", "other")
     rename["target"]["labelSelector"] = GROUP_LABEL
-    by_position = json_patch("Deployment", "replace", "/spec/template/spec/initContainers/0/env/6/value", "other")
+    by_position = json_patch("Deployment", "replace", "/spec/template/spec/initContainers/0/env/8/value", "other")
     for text, patch in [("every Service with the group's label is renamed", rename), ("GOSSIP_SERVICE is patched", by_position)]:
-        documents = render([workload()], ["component", "ready"], patches=[patch])
+        documents = render([workload()], ["sidecar"], patches=[patch])
         check_ready_service(text, documents, "Deployment", "shop-ready")
         same(f"{text}: the patch has its effect", names(documents)[0], "other.prod.svc.cluster.local.")
 
     [for_names] = documented_patches("my-shop-v2-ready")
-    for kind, components in READY_COMPONENTS_FOR.items():
-        documents = render([workload(kind, "my-shop.v2")], components, patches=for_names)
+    for kind, sidecar in SIDECAR_FOR.items():
+        documents = render([workload(kind, "my-shop.v2")], [sidecar], patches=for_names)
         check_ready_service(f"the documented patch for a {kind} with a dot", documents, kind, "my-shop-v2-ready")
         same("it renames the gossip Service too", names(documents, kind)[0], "my-shop-v2-gossip.prod.svc.cluster.local.")
 
-        documents = render([workload(kind)], components, patches=[DOMAIN_PATCH], namePrefix="new-")
+        documents = render([workload(kind)], [sidecar], patches=[DOMAIN_PATCH], namePrefix="new-")
         expected = ["new-shop-gossip.prod.svc.edge.example.", "new-shop-ready.prod.svc.edge.example."]
         same(f"a patch for another domain applies to a {kind}", names(documents, kind), expected)
 
 
 def test_documented_patches_apply_to_every_kind():
-    patches = documented_patches("env:")
+    patches = [it for it in documented_patches("env:") if "kind" not in it[0]["target"]]
     same("the documents have patches for the sidecar", len(patches) >= 3, True)
 
-    for kind, component in COMPONENT_FOR.items():
-        unpatched = one(render([workload(kind)], [component]), kind)
+    for kind, sidecar in SIDECAR_FOR.items():
+        unpatched = one(render([workload(kind)], [sidecar]), kind)
         for patch in patches:
             [variable] = yaml.safe_load(patch[0]["patch"])["spec"]["template"]["spec"]["initContainers"][0]["env"]
-            patched = one(render([workload(kind)], [component], patches=patch), kind)
+            patched = one(render([workload(kind)], [sidecar], patches=patch), kind)
 
             expected = settings_of(unpatched) | {variable["name"]: variable["value"]}
             same(f"the documented patch of {variable['name']} applies to a {kind}", settings_of(patched), expected)
@@ -294,7 +258,7 @@ def test_documented_patches_apply_to_every_kind():
 
 def test_the_components_come_from_a_git_url():
     [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "docs/KUBERNETES.md").read_text())
-    components = ["only-labelled", *re.findall(r"/deploy/(\S+)", block("README.md", "components:")), "budget"]
+    components = ["only-labelled", *re.findall(r"/deploy/(\S+)", block("README.md", "components:"))]
     given = workload(labels={"gossip-sidecar/role": "main"})
 
     # The project may be an unpacked archive, so the test makes its own repository.
@@ -366,7 +330,8 @@ def test_patches_of_the_applications_init_container():
 
 
 def test_each_variant_has_its_own_budget():
-    for kind, components in READY_COMPONENTS_FOR.items():
+    for kind in SCHEDULED_KINDS:
+        components = [SIDECAR_FOR[kind], "budget"]
         names = [{}, {"nameSuffix": "-blue"}, {"nameSuffix": "-green"}, {"namePrefix": "canary-"}]
         variants = [render([workload(kind, namespace="prod")], components, **fields) for fields in names]
         budgets = [one(it, "PodDisruptionBudget") for it in variants]
@@ -377,13 +342,13 @@ def test_each_variant_has_its_own_budget():
             same("and it stays in the group", settings_of(one(variant, kind))["CLUSTER"], "shop")
 
     [for_names] = documented_patches("my-shop-v2-ready")
-    documents = render([workload(name="my-shop.v2")], ["component", "ready"], patches=for_names)
+    documents = render([workload(name="my-shop.v2")], ["sidecar", "budget"], patches=for_names)
     selector = one(documents, "PodDisruptionBudget")["spec"]["selector"]
     same("the budget follows a Service that is renamed by a patch", selects(selector, one(documents, "Deployment")), True)
 
 
 def test_a_second_deployment_joins_the_group():
-    components = ["component", "ready", "encryption"]
+    components = ["sidecar", "budget", "allow-peers"]
     first = render([workload(name="my-shop")], components)
 
     given = workload(name="worker")
@@ -396,7 +361,8 @@ def test_a_second_deployment_joins_the_group():
 
     founder, joiner = one(first, "Deployment"), one(documents, "Deployment")
     same("it has the group's settings", settings_of(joiner), settings_of(founder))
-    same("and its key", pod_of(joiner)["spec"]["volumes"], pod_of(founder)["spec"]["volumes"])
+    same("it avoids the nodes of the group's pods", pod_of(joiner)["spec"]["affinity"], pod_of(founder)["spec"]["affinity"])
+    same("and has its key", pod_of(joiner)["spec"]["volumes"], pod_of(founder)["spec"]["volumes"])
     same("the group's budget selects it", selects(one(first, "PodDisruptionBudget")["spec"]["selector"], joiner), True)
 
 
@@ -405,7 +371,7 @@ def test_labels_in_selectors_lock_out_no_job():
     labels = [{"pairs": {"team": "checkout"}, "includeSelectors": True}]
 
     for group, is_let_in in [("my-shop", True), ("another", False)]:
-        policy = one(render([workload(name=group)], ["component"], labels=labels), "NetworkPolicy")
+        policy = one(render([workload(name=group)], ["sidecar", "allow-peers"], labels=labels), "NetworkPolicy")
         callers = [it["podSelector"] for it in policy["spec"]["ingress"][0]["from"]]
         same(f"with labels in selectors, whether {group} lets the Job in", any(selects(it, job) for it in callers), is_let_in)
 
@@ -418,13 +384,9 @@ def test_the_mirror_runs_between_sidecar_and_application():
     expected = [("gossip-sidecar", "Always"), ("gossip-mirror-once", None), ("gossip-mirror", "Always"), ("migrate", None)]
     [for_prefix] = documented_patches("value: nginx/")
 
-    for kind, component in COMPONENT_FOR.items():
-        mirror, *others = folders_for(kind, "mirror", "encryption", "snapshots")
-        for components, patches, prefix in [
-            ([mirror, *others], [], "files/"),
-            ([*others, mirror], for_prefix, "nginx/"),
-        ]:
-            containers = init_containers(render([workload(kind)], [component, *components], patches=patches), kind)
+    for kind, sidecar in SIDECAR_FOR.items():
+        for components, patches, prefix in [(["mirror", "snapshots"], [], "files/"), (["snapshots", "mirror"], for_prefix, "nginx/")]:
+            containers = init_containers(render([workload(kind)], [sidecar, *components], patches=patches), kind)
             same(f"{components}: the order", [(it["name"], it.get("restartPolicy")) for it in containers], expected)
 
             command = ["mirror", prefix, "/mirror"]
@@ -432,10 +394,10 @@ def test_the_mirror_runs_between_sidecar_and_application():
 
 
 def test_only_a_mirror_that_signals_shares_processes():
-    for kind, component in COMPONENT_FOR.items():
+    for kind, sidecar in SIDECAR_FOR.items():
         for option, is_shared, user in [("--reload-url", None, 65532), ("--reload-process", True, 101)]:
             [patches] = documented_patches(option)
-            pod = pod_of(one(render([workload(kind)], [component, *folders_for(kind, "mirror")], patches=patches), kind))["spec"]
+            pod = pod_of(one(render([workload(kind)], [sidecar, "mirror"], patches=patches), kind))["spec"]
             _, once, mirror, _ = pod["initContainers"]
 
             found = pod.get("shareProcessNamespace"), [it["securityContext"]["runAsUser"] for it in [once, mirror]]
@@ -444,13 +406,13 @@ def test_only_a_mirror_that_signals_shares_processes():
 
 
 def test_the_mirror_follows_the_sidecar_of_a_base():
-    base = render([workload()], ["component"])
+    base = render([workload()], ["sidecar"])
     changes = {"image": "elsewhere/sidecar:1", "imagePullPolicy": "Always", "securityContext": {"runAsUser": 1000}}
     port = {"name": "CLIENT_PORT", "value": "5757"}
 
     sidecar = init_container(one(base, "Deployment"), "gossip-sidecar")
     sidecar |= changes
-    sidecar["env"][0] = port
+    next(it for it in sidecar["env"] if it["name"] == "CLIENT_PORT").update(port)
     init_containers(base, "Deployment").reverse()
 
     mirrored = one(render(base, ["mirror"]), "Deployment")
@@ -462,8 +424,8 @@ def test_the_mirror_follows_the_sidecar_of_a_base():
 def test_documented_patches_remove_only_what_they_name():
     [for_istio], [for_openshift] = documented_patches("livenessProbe: null"), documented_patches("runAsUser: null", uncommented=True)
 
-    for kind, component in COMPONENT_FOR.items():
-        given = [workload(kind)], [component, *folders_for(kind, "mesh", "mirror")]
+    for kind, sidecar in SIDECAR_FOR.items():
+        given = [workload(kind)], [sidecar, "mesh", "mirror"]
 
         # This also shows that the component mesh keeps the probe.
         expected = init_containers(render(*given), kind)
@@ -484,33 +446,17 @@ def test_the_patch_for_the_autoscaler_names_every_local_volume():
     same("the patch for the autoscaler", set(named), {it["name"] for it in pod["spec"]["volumes"] if "emptyDir" in it})
 
 
-def test_the_new_install_is_the_old_without_policy_and_budget():
-    for kind, component in COMPONENT_FOR.items():
-        is_drained = kind != "DaemonSet"
-        old = [component, *folders_for(kind, *["ready"] * is_drained, "encryption")]
-
-        for metadata, fields in [({}, {}), ({"namespace": "2024"}, {"namePrefix": "new-", "nameSuffix": "-v2"})]:
-            given = [workload(kind, **metadata), *yaml.safe_load(NEIGHBOURS)]
-            expected = [it for it in render(given, old, **fields) if it["kind"] != "NetworkPolicy"]
-            found = render(given, folders_for(kind, "sidecar", *["budget"] * is_drained), **fields)
-            same(f"a {kind} with {metadata | fields}: with the budget, only the policy is gone", found, expected)
-
-            expected = [it for it in expected if it["kind"] != "PodDisruptionBudget"]
-            same("and without, the budget too", render(given, folders_for(kind, "sidecar"), **fields), expected)
-
-
 def test_allow_peers_admits_only_the_group_to_the_sidecar():
     theirs = {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": {"name": "own"}, "spec": {"ingress": [{}, {}]}}
+    members = {"matchLabels": {GROUP_LABEL: "shop"}}
+    guests = {"matchExpressions": [{"key": "gossip-sidecar/guest-of", "operator": "In", "values": ["shop"]}]}
+    rule = {"from": [{"podSelector": members}, {"podSelector": guests}], "ports": [{"protocol": "TCP", "port": it} for it in [46747, 46748]]}
+    expected = {"podSelector": members, "policyTypes": ["Ingress"], "ingress": [rule]}
 
-    for kind, component in COMPONENT_FOR.items():
-        given = [workload(kind, namespace="prod")]
-        expected = one(render(given, [component]), "NetworkPolicy")
-        callers = expected["spec"]["ingress"][0]["from"]
-        expected["spec"]["ingress"] = [{"from": callers, "ports": [{"protocol": "TCP", "port": it} for it in [46747, 46748]]}]
-
+    for kind, sidecar in SIDECAR_FOR.items():
         # The claim is there because its component also renames what it takes for new.
-        documents = render([*given, theirs], folders_for(kind, "sidecar", "allow-peers", "snapshots/claim"))
-        same(f"allow-peers for a {kind}", [it for it in documents if it["kind"] == "NetworkPolicy"], [expected, theirs])
+        documents = render([workload(kind, namespace="prod"), theirs], [sidecar, "allow-peers", "snapshots/claim"])
+        same(f"allow-peers for a {kind}", [it["spec"] for it in documents if it["kind"] == "NetworkPolicy"], [expected, theirs["spec"]])
 
 
 def test_the_optional_lines_go_in_any_order_and_onto_a_base():

@@ -39,7 +39,7 @@ def secret_of(document):
 
 def test_the_readme_asks_for_no_decision():
     same("the README's kustomization is around a folder", README["resources"], ["../my-shop"])
-    same("and lists one component", COMPONENTS, ["sidecar"])
+    same("and lists what production needs", COMPONENTS, ["sidecar", "budget"])
 
 
 def test_the_overlays_patches_do_what_they_did():
@@ -78,16 +78,6 @@ def test_a_move_renames_the_group_only_with_a_prefix_or_suffix():
         same("and whether its pods stay as they are", after == before, is_kept)
 
 
-def test_the_move_from_component_happens_in_place():
-    components = [it.partition("/deploy/")[2] for it in yaml.safe_load(block("docs/UPGRADING.md", "components:"))["components"]]
-    same("the move has the component for production", components, ["sidecar", "budget"])
-
-    before = deployment(layer([application()], ["component", "ready", "encryption"], namePrefix="prod-"))
-    after = deployment(layer([application()], components, namePrefix="prod-"))
-    same("a group with a prefix keeps its settings", settings_of(after), settings_of(before))
-    same("and its key", secret_of(after), secret_of(before))
-
-
 def test_blue_and_green_go_around_the_install():
     patches = yaml.safe_load(block("deploy/README.md", "value: my-shop-green"))["patches"]
     base = layer([application()])
@@ -113,7 +103,7 @@ def test_a_job_needs_the_deployed_name():
     group = deployment(overlay, install())
 
     for name, is_right in [("prod-my-shop", True), ("my-shop", False)]:
-        job = yaml.safe_load((ROOT / "deploy/encryption/job.yaml").read_text().replace("my-shop", name))
+        job = yaml.safe_load((ROOT / "deploy/job.yaml").read_text().replace("my-shop", name))
         matches = [
             settings_of(job)["CLUSTER"] == settings_of(group)["CLUSTER"],
             settings_of(group)["SERVICE_DNS_NAME"].startswith(settings_of(job)["SERVICE_DNS_NAME"] + "."),

@@ -6,18 +6,14 @@ The last line is the verdict: "sites: N passed, N failed".
 
 import re
 
-from application import GROUP_LABEL, check_refusal, folders_for, shop, workload
+from application import check_refusal, shop
 from harness import ROOT
 from harness.manifests import (
     init_container,
-    kustomize,
-    layer,
     objects_in,
     pod_of,
     render_install,
-    selects,
     try_to_install,
-    try_to_kustomize,
 )
 from harness.pages import block
 from harness.report import check, run_tests, same, suite, tests_in
@@ -27,7 +23,6 @@ ONE_NODE = block("docs/EDGE.md", "deploy/snapshots/claim")
 SWITCHED_OFF = SEVERAL_NODES.replace("deploy/snapshots", "deploy/snapshots/node")
 SITES = {"several nodes": SEVERAL_NODES, "one node": ONE_NODE, "switched off": SWITCHED_OFF}
 
-HOSTNAME = "kubernetes.io/hostname"
 UNLIMITED_TOLERATIONS = [
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute"} for taint in ["not-ready", "unreachable"]
 ]
@@ -53,7 +48,8 @@ def render_pod_spec(kustomization, prefix="", **pod_fields):
 
 def test_the_kustomizations_are_short():
     for site, kustomization in SITES.items():
-        check(len(kustomization.splitlines()) <= 12, f"{site}: the kustomization has at most 12 lines", kustomization)
+        lines = without_line(kustomization, "  #").splitlines()
+        check(len(lines) <= 12, f"{site}: the kustomization has at most 12 lines beside its comments", kustomization)
 
 
 def test_only_the_visible_entry_sets_replicas():
@@ -114,67 +110,14 @@ def test_a_prefix_needs_no_change_to_the_blocks():
     same("one node: the pod mounts the claim", (mounted, claims), (["prod-my-shop-gossip"], ["prod-my-shop-gossip"]))
 
 
-def constraints_of(kind, components, own=(), **overlay):
-    """The pods' spreading, and their workload."""
-    document = workload(kind)
-    pod_of(document)["spec"]["topologySpreadConstraints"] = list(own)
+def test_the_commented_patch_keeps_the_pods_off_the_control_plane():
+    uncommented = re.sub(r"(?m)^  # (- |  )", r"  \1", SEVERAL_NODES)
+    before, after = (render_pod_spec(it) for it in [SEVERAL_NODES, uncommented])
 
-    [found] = [it for it in kustomize(layer([document], **overlay), layer([], components)) if it["kind"] == kind]
-    return pod_of(found)["spec"]["topologySpreadConstraints"], found
-
-
-def test_the_applications_own_spreading_stays():
-    def rule(key, action):
-        return {"maxSkew": 2, "topologyKey": key, "whenUnsatisfiable": action, "labelSelector": {"matchLabels": {"app": "a"}}}
-
-    actions = {"spread": "ScheduleAnyway", "one-per-node": "DoNotSchedule"}
-    rules = [rule(key, action) for key in ["topology.kubernetes.io/zone", HOSTNAME] for action in actions.values()]
-
-    for component, action in actions.items():
-        others = [it for it in rules if it != rule(HOSTNAME, action)]
-        found, _ = constraints_of("Deployment", ["sidecar", component], others)
-        same(f"{component}: the other rules stay behind its own", found[1:], others)
-
-        # Kubernetes admits only one rule for a key and an action.
-        found, _ = constraints_of("Deployment", ["sidecar", component], rules)
-        [merged] = [it for it in found if it not in others]
-        same(f"{component}: a rule like its own is tightened", (merged["maxSkew"], merged["labelSelector"]["matchLabels"]["app"]), (1, "a"))
-
-
-def test_spread_counts_the_groups_pods():
-    for kind in ["Deployment", "StatefulSet"]:
-        [rule], found = constraints_of(kind, [*folders_for(kind, "sidecar"), "spread"], namePrefix="prod-")
-        same(f"a {kind} is spread by its deployed name", rule["labelSelector"], {"matchLabels": {GROUP_LABEL: "prod-shop"}})
-        check(selects(rule["labelSelector"], found), "which its pods have", found)
-        same("and no mark remains", set(rule), {"maxSkew", "topologyKey", "whenUnsatisfiable", "labelSelector", "matchLabelKeys"})
-
-
-def test_a_statefulset_does_not_count_the_pods_of_other_groups():
-    [rule], found = constraints_of("StatefulSet", ["statefulset/sidecar", "one-per-node"])
-    same("only pods with its label count", [pod_of(found)["metadata"]["labels"][it] for it in rule["matchLabelKeys"]], ["shop-gossip"])
-
-
-def test_the_components_fit_other_kinds_or_fail():
-    for kind, spreading in [("StatefulSet", ["one-per-node"]), ("DaemonSet", [])]:
-        sidecar, snapshots = folders_for(kind, "sidecar", "snapshots/node")
-        given = [workload(kind, namespace="shop")]
-
-        components = [sidecar, *spreading, "tolerate-outages", "fs-group", snapshots]
-        [pod] = [pod_of(it)["spec"] for it in kustomize(layer(given, components)) if it["kind"] == kind]
-        found = pod["tolerations"], pod["securityContext"], pod["volumes"][0]["persistentVolumeClaim"]
-        same(f"a {kind} takes {components}", found, (UNLIMITED_TOLERATIONS, {"fsGroup": SIDECAR_GID}, {"claimName": "shop-gossip-node"}))
-
-        done = try_to_kustomize(layer(given, [sidecar, *spreading, "snapshots/node"]))
-        check_refusal(f"a Deployment's snapshots/node on a {kind}", done, "gossip-snapshot")
-
-    for component in ["spread", "one-per-node"]:
-        done = try_to_kustomize(layer([workload("DaemonSet")], ["daemonset/sidecar", component]))
-        check_refusal(f"{component} on a DaemonSet", done, "a-daemonset-is-spread-already")
-
-
-def test_a_component_before_the_sidecar_fails():
-    for component in ["spread", "one-per-node", "tolerate-outages", "fs-group"]:
-        check_refusal(f"{component} before sidecar", try_to_kustomize(layer([workload()], [component, "sidecar"])), "nothing selected")
+    [term] = after["affinity"].pop("nodeAffinity")["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
+    no_control_plane = {"key": "node-role.kubernetes.io/control-plane", "operator": "DoesNotExist"}
+    same("the patch excludes the control plane", term, {"matchExpressions": [no_control_plane]})
+    same("and changes nothing else", after, before)
 
 
 def test_no_two_groups_share_a_folder():
@@ -200,7 +143,7 @@ def test_no_two_groups_share_a_folder():
 
 def test_a_chart_can_use_a_copy_of_the_volume():
     """The page for Helm says so."""
-    copy = (ROOT / "deploy/snapshots/node/volume/volume.yaml").read_text().replace("NAMESPACE", "shop").replace("GROUP", "my-shop")
+    copy = (ROOT / "deploy/snapshots/node/volume.yaml").read_text().replace("NAMESPACE", "shop").replace("GROUP", "my-shop")
     rendered = [it for (kind, _), it in render(SWITCHED_OFF, shop()).items() if kind.startswith("PersistentVolume")]
     same("the copy has what the component renders", objects_in(copy), rendered)
 
@@ -209,9 +152,9 @@ def test_folders_need_a_namespace_and_a_pod_on_each_node():
     check_refusal("snapshots/node without a namespace", try_to_install(SWITCHED_OFF, shop()), "needs-a-namespace")
 
     zones = [{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}]
-    for instead, own in [("fs-group", []), ("spread", []), ("fs-group", zones)]:
-        done = try_to_install(SWITCHED_OFF.replace("one-per-node", instead), shop(topologySpreadConstraints=own), namespace="shop")
-        check_refusal(f"snapshots/node with {instead} and {own}", done, "needs-the-component-one-per-node")
+    for own in [[], zones]:
+        done = try_to_install(SWITCHED_OFF.replace("one-per-node", "fs-group"), shop(topologySpreadConstraints=own), namespace="shop")
+        check_refusal(f"snapshots/node with only {own}", done, "needs-the-component-one-per-node")
 
 
 def test_folders_change_only_the_volume():

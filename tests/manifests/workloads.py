@@ -9,8 +9,8 @@ import yaml
 from application import (
     GROUP_LABEL,
     MESH_ANNOTATIONS,
+    SIDECAR_FOR,
     documented_patches,
-    folders_for,
     workload,
 )
 from harness.manifests import (
@@ -28,14 +28,11 @@ from harness.report import run_tests, same, suite, tests_in
 ROLE = "gossip-sidecar/role"
 INSTALL = ["only-labelled", "sidecar"]
 
-# Between them, these lists have every component of every kind.
+FOR_EVERY_KIND = ["allow-peers", "mesh", "mirror", "tolerate-outages", "fs-group"]
 COMPONENT_LISTS = [
-    ("Deployment", ["sidecar", "budget", "allow-peers", "mesh", "mirror", "snapshots/claim"]),
-    ("Deployment", ["component", "ready", "snapshots", "encryption"]),
-    ("StatefulSet", folders_for("StatefulSet", "sidecar", "budget", "allow-peers", "mesh", "mirror", "snapshots/claim")),
-    ("StatefulSet", ["statefulset", *folders_for("StatefulSet", "ready", "snapshots", "encryption")]),
-    ("DaemonSet", folders_for("DaemonSet", "sidecar", "allow-peers", "mesh", "mirror", "snapshots/claim")),
-    ("DaemonSet", ["daemonset", *folders_for("DaemonSet", "snapshots", "encryption")]),
+    ("Deployment", ["sidecar", "budget", *FOR_EVERY_KIND, "snapshots/claim"]),
+    ("StatefulSet", ["statefulset/sidecar", "budget", *FOR_EVERY_KIND, "one-per-node", "snapshots/node"]),
+    ("DaemonSet", ["daemonset/sidecar", *FOR_EVERY_KIND, "snapshots"]),
 ]
 
 # The cache has what a strategic merge patch would drop: an empty field, and a repeated variable.
@@ -54,7 +51,9 @@ BYSTANDERS = yaml.safe_load("""
 - {apiVersion: batch/v1, kind: CronJob, metadata: {name: report}}
 - {apiVersion: example.com/v1, kind: Deployment, metadata: {name: model}}
 - {apiVersion: apps.example.com/v1, kind: StatefulSet, metadata: {name: queue}}
-- {apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: other-gossip, labels: {gossip-sidecar/group: other}}}
+- apiVersion: policy/v1
+  kind: PodDisruptionBudget
+  metadata: {name: other-gossip, labels: {gossip-sidecar/group: other, gossip-sidecar/covers: other-pods}}
 - {apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {name: cache}, spec: {scaleTargetRef: {kind: Deployment, name: cache}}}
 """)
 
@@ -95,6 +94,13 @@ def test_a_group_forms_among_bystanders():
         expected["metadata"]["labels"][ROLE] = "member"
         pod_of(expected)["metadata"]["labels"]["app"] = "worker"
         same("and the member gets what the main workload gets", worker, expected)
+
+
+def test_a_workload_of_another_kind_needs_no_label_to_be_left_alone():
+    for kind, sidecar in SIDECAR_FOR.items():
+        others = [workload(it, "database") for it in SIDECAR_FOR if it != kind]
+        found = kustomize(layer([workload(kind), *others], [sidecar, "mesh", "mirror", "snapshots"]))
+        same(f"beside a {kind}, the other kinds are unchanged", [it for it in others if it not in found], [])
 
 
 def test_an_overlay_adds_components():
@@ -200,7 +206,7 @@ def test_mistakes_fail_the_build():
         ("a misspelt role", [main_workload(), workload(labels={ROLE: "membre"})], INSTALL, two_mains),
         ("only-labelled is forgotten", [main_workload(), cache], ["sidecar"], two_mains),
         ("the main label is forgotten too", [member(), cache], ["sidecar"], "needs-the-component-only-labelled"),
-        ("it is forgotten for a StatefulSet", [main_workload("StatefulSet"), cache], ["statefulset/sidecar"], two_mains),
+        ("it is forgotten for StatefulSets", [main_workload("StatefulSet"), workload("StatefulSet")], ["statefulset/sidecar"], two_mains),
         ("it comes last", [main_workload(), cache], INSTALL[::-1], two_mains),
         ("the component is for the bystander's kind", [main_workload("StatefulSet"), cache], ["sidecar"], wrong_kind),
         ("a StatefulSet among Deployments", [main_workload(), member("StatefulSet")], INSTALL, wrong_kind),
@@ -210,7 +216,7 @@ def test_mistakes_fail_the_build():
         ("a member elsewhere", [main_workload(namespace="prod"), member(namespace="jobs")], INSTALL, wrong_namespace),
         ("only the main workload names a namespace", [main_workload(namespace="prod"), member()], INSTALL, wrong_namespace),
         ("only one member names a namespace", [main_workload(), member(), member(name="mailer", namespace="jobs")], INSTALL, wrong_namespace),
-        ("a mirror without a sidecar", [main_workload()], ["only-labelled", "mirror"], "restartPolicy"),
+        ("a mirror without a sidecar", [main_workload()], ["only-labelled", "mirror"], no_main),
     ]:
         done = try_to_kustomize(layer(given, components))
         said = message if message in done.stderr else done.stderr

@@ -5,7 +5,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
-  - roles.yaml
+  - ../roles
   - sidecar.yaml
   - names.yaml
   - ../naming

@@ -3,14 +3,7 @@ apiVersion: builtin
 kind: ReplacementTransformer
 metadata: {name: name-the-group}
 replacements:
-  - source:
-      kind: MainWorkload
-      fieldPath: metadata.name
-      # No name has this delimiter. kustomize prints it if there is not exactly one main workload.
-      options:
-        delimiter: >-
-          The group needs one main workload. For a Deployment list sidecar, and otherwise statefulset/sidecar or daemonset/sidecar.
-          With several of that kind, list only-labelled first, and label one with gossip-sidecar/role: main
+  - source: {kind: MainWorkload, fieldPath: metadata.name}
     targets:
       # The workloads must not get the label gossip-sidecar/group themselves, because overlays delete objects by that label.
       - select: {kind: GroupWorkload}
