@@ -1,8 +1,7 @@
-# A Job that writes to the map of the group my-shop, if that group has no key. For a group with a key, use encryption/job.yaml.
-# The same pod template works in a CronJob.
+# A Job that writes to the map of the group my-shop, with the key in that group's Secret. The same spec works as the jobTemplate of a CronJob.
 #
 #   kubectl apply -f deploy/job.yaml    # with your image, and your group in place of my-shop
-#   kubectl wait --for=condition=complete job/my-shop-publish --timeout=120s
+#   kubectl wait --for=condition=complete job/my-shop-publish --timeout=180s
 #   kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
 #
 # The Job's pod is a guest: its sidecar connects to the group's pods, but the group's Service does not list the pod. A listed pod
@@ -15,12 +14,13 @@ kind: Job
 metadata:
   name: my-shop-publish
 spec:
-  # Without a deadline, the Job waits for as long as its sidecar cannot copy the map. A deadline includes your program's own time.
-  # activeDeadlineSeconds: 180
+  # A sidecar that cannot copy the map never becomes ready, and Kubernetes restarts it for ever. This deadline fails the Job instead.
+  # It includes your program's own time, so raise it for a longer program.
+  activeDeadlineSeconds: 180
   template:
     metadata:
       labels:
-        # This label lets the pod through the group's NetworkPolicy. Do not add the label gossip-sidecar/group.
+        # The policy of allow-peers admits the pod by this label. Do not add the label gossip-sidecar/group.
         gossip-sidecar/guest-of: my-shop
     spec:
       restartPolicy: Never
@@ -53,12 +53,15 @@ spec:
             - {name: DNS_CACHE_TIME, value: 30s}
             # Use the same size and the same memory limit as in the group's pods, because a guest copies the whole map.
             - {name: MAX_STORE_BYTES, value: 4MiB}
+            - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
             # Your program must not start with an empty map. This time is longer than the startup probe's, so a sidecar that cannot
             # copy the map is restarted instead.
             - {name: READY_TIMEOUT, value: 10m}
             - {name: MY_JOB_NAME, valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}}
             # With this, the sidecar refuses a copy of the group in another namespace.
             - {name: MY_POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+          volumeMounts:
+            - {name: gossip-key, mountPath: /etc/gossip, readOnly: true}
           resources:
             requests:
               cpu: 5m
@@ -72,3 +75,5 @@ spec:
             timeoutSeconds: 2
             failureThreshold: 60
           securityContext: *restricted
+      volumes:
+        - {name: gossip-key, secret: {secretName: my-shop-gossip}}

@@ -1,11 +1,11 @@
-# Adds the sidecar to somebody else's chart under Flux (docs/GITOPS.md). These are the blocks of ../plain.yaml, which explains them, with
-# encryption turned on.
+# Adds the sidecar to somebody else's chart under Flux (docs/GITOPS.md). These are the blocks of ../plain.yaml, which explains them.
 #
 # 1. Replace the registry, and every my-shop with the name of the chart's Deployment. A patch whose target is misspelt does nothing.
 # 2. Copy postRenderers into your HelmRelease, and deploy the two Services in the pods' namespace. A patch cannot add them.
 # 3. Create the encryption key as the Secret my-shop-gossip in that namespace, as in the README.
 #
-# If the chart brings a NetworkPolicy, open the ports 46747 and 46748 between its pods.
+# If the chart brings a NetworkPolicy, open the ports 46747 and 46748 between its pods. If it brings no PodDisruptionBudget, deploy
+# that of ../plain.yaml too.
 #
 # After the roll-out: kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
 apiVersion: v1
@@ -67,6 +67,7 @@ spec:
                           - name: MY_JOB_NAME
                             valueFrom: {fieldRef: {fieldPath: "metadata.labels['batch.kubernetes.io/job-name']"}}
                           - {name: GOSSIP_KEY_FILE, value: /etc/gossip/gossip.keys}
+                          - {name: GOSSIP_KEY_MODE, value: require}
                         volumeMounts: [{name: gossip-key, mountPath: /etc/gossip, readOnly: true}]
                         resources: {requests: {cpu: 5m, memory: 32Mi}, limits: {memory: 32Mi}}
                         startupProbe:
@@ -84,3 +85,15 @@ spec:
                           capabilities: {drop: [ALL]}
                           seccompProfile: {type: RuntimeDefault}
                     volumes: [{name: gossip-key, secret: {secretName: my-shop-gossip}}]
+                    affinity: {podAntiAffinity: {}}
+          # Spreads the pods across nodes; omit it for a DaemonSet. The test fails if the chart has preferred terms of its own, which the
+          # empty list would replace. In that case, delete the first two operations.
+          - target: {kind: Deployment, name: my-shop}
+            patch: |
+              - {op: test, path: /spec/template/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution, value: null}
+              - {op: add, path: /spec/template/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution, value: []}
+              - op: add
+                path: /spec/template/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution/-
+                value:
+                  weight: 100
+                  podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {gossip-sidecar/group: my-shop}}}
