@@ -1,12 +1,16 @@
-# The objects that each group of injected sidecars needs: two headless Services, a PodDisruptionBudget and a NetworkPolicy. Replace
-# GROUP with the group's name, which is the value of the label gossip-sidecar/group:
+# The objects that each group of injected sidecars needs: two headless Services and a PodDisruptionBudget. policy.yaml says how to
+# create the group's key. Replace GROUP with the group's name, which is the value of the label gossip-sidecar/group:
 #
 #   sed s/GROUP/my-shop/ deploy/injection/group.yaml | kubectl apply -n NAMESPACE -f -
 #
-# Deleting the Deployment leaves these objects behind. To delete them:
+# If a NetworkPolicy of yours already restricts these pods, let them reach each other on 46747 and 46748: see
+# docs/KUBERNETES.md#the-network-policy.
 #
-#   kubectl delete service,pdb,networkpolicy -l gossip-sidecar/group=my-shop
+# Deleting the Deployment leaves these objects and the key behind. To delete them:
+#
+#   kubectl delete service,pdb -l gossip-sidecar/group=my-shop
 #   kubectl delete service -l gossip-sidecar/ready-of=my-shop
+#   kubectl delete secret my-shop-gossip
 ---
 # A headless Service: its name resolves to the address of every pod of the group. publishNotReadyAddresses lists pods before they
 # are ready. Without that field, the first pods would not find each other. Each would time out and start with a separate map.
@@ -69,61 +73,7 @@ spec:
   selector:
     matchLabels:
       gossip-sidecar/group: GROUP
-    # Excludes the pods of Jobs. Such a pod with the group's label would block every eviction for as long as it exists.
+    # Excludes the pods of Jobs and DaemonSets. Such a pod with the group's label would block every eviction for as long as it exists.
     matchExpressions:
       - {key: batch.kubernetes.io/job-name, operator: DoesNotExist}
----
-# Only the group's pods and its guests (Jobs that write to the map) may reach the peer port. A NetworkPolicy denies whatever it does
-# not list, so this policy also lists all other ports, to keep them open. It takes effect only with a network plugin that enforces
-# policies.
-# If a NetworkPolicy of yours already restricts these pods, delete the second ingress rule below, and keep the first. Policies add
-# up, so the second rule would reopen the ports that your policy closes.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: GROUP-gossip
-  labels:
-    gossip-sidecar/group: GROUP
-spec:
-  podSelector:
-    matchLabels:
-      gossip-sidecar/group: GROUP
-  policyTypes: ["Ingress"]
-  ingress:
-    - from:
-        - podSelector:
-            matchLabels:
-              gossip-sidecar/group: GROUP
-        # Jobs that write to the map, as in deploy/job.yaml. This selector avoids matchLabels, because kustomize would add labels
-        # there that the Jobs lack.
-        - podSelector:
-            matchExpressions:
-              - {key: gossip-sidecar/guest-of, operator: In, values: [GROUP]}
-      ports:
-        - protocol: TCP
-          port: 46747
-    - ports:
-        # Common ports are listed one by one, since some network plugins read only the first port of a range. If your application
-        # listens on another port, add that port, or omit this policy: see deploy/README.md.
-        - {protocol: TCP, port: 80}
-        - {protocol: TCP, port: 443}
-        - {protocol: TCP, port: 3000}
-        - {protocol: TCP, port: 5000}
-        - {protocol: TCP, port: 8000}
-        - {protocol: TCP, port: 8080}
-        - {protocol: TCP, port: 8443}
-        - {protocol: TCP, port: 9090}
-        - {protocol: TCP, port: 9464}
-        - {protocol: TCP, port: 46748}
-        - protocol: TCP
-          port: 1
-          endPort: 46746
-        - protocol: TCP
-          port: 46748
-          endPort: 65535
-        - protocol: UDP
-          port: 1
-          endPort: 65535
-        - protocol: SCTP
-          port: 1
-          endPort: 65535
+      - {key: pod-template-generation, operator: DoesNotExist}
