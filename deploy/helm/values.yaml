@@ -53,8 +53,9 @@ livenessProbe:
 
 readyService:
   # The ready Service, GROUP-ready, lists only ready pods. A new pod waits until it has copied the map from one of them, so a
-  # roll-out stalls instead of losing the map: docs/KUBERNETES.md. Turn it on, except for a DaemonSet.
-  enabled: false
+  # roll-out stalls instead of losing the map: docs/KUBERNETES.md. The pod also waits for DNS, so a DaemonSet that DNS or the network
+  # itself needs must set settings.READY_TIMEOUT.
+  enabled: true
 
 # How many seconds the startup probe gives the sidecar to copy the map. The chart raises this to at least DNS_CACHE_TIME + 30 and
 # READY_TIMEOUT + 30, and to at least 960 with readyService or READY_DNS_NAME.
@@ -138,10 +139,10 @@ monitoring:
   labels: {}
 
 networkPolicy:
-  # Guards the peer port, and opens all other ports, even those that your own policy closes. Turn it off once encryption has the
-  # mode require.
-  enabled: true
-  # Your application's TCP ports, for network plugins that do not support port ranges: deploy/README.md.
+  # Guards the peer port, and opens all other ports, even those that your own policy closes. With auto, the policy exists only while
+  # no key guards that port: if encryption is off, or its mode is not require.
+  enabled: auto
+  # Your application's TCP ports, for network plugins that do not support port ranges, such as Cilium before 1.16.
   extraPorts: []
 
 # A policy that only admits the group and its guests to the sidecar's ports, in place of the policy above. Turn it on only if a
@@ -149,8 +150,9 @@ networkPolicy:
 allowPeers: false
 
 podDisruptionBudget:
-  # Does what the component `budget` does. "Before production" in README.md says who needs it; otherwise it can block node drains.
-  enabled: true
+  # Lets a node drain evict only one pod at a time. Two budgets on one pod block every eviction, so auto fails if your chart's own value
+  # podDisruptionBudget or pdb turns one on. Then set false if that budget covers the group's pods, and true if it covers only others.
+  enabled: auto
 
 helmTest:
   enabled: true

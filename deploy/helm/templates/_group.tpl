@@ -115,8 +115,8 @@ securityContext:
 {{- fail "gossip-sidecar.encryption.existingSecret would be ignored: set encryption.enabled" -}}
 {{- end -}}
 
-{{- if and $values.allowPeers $values.networkPolicy.enabled -}}
-{{- fail "gossip-sidecar.allowPeers needs networkPolicy.enabled: false, since that policy reopens the ports that yours closes" -}}
+{{- if and $values.allowPeers (eq (toString $values.networkPolicy.enabled) "true") -}}
+{{- fail "with gossip-sidecar.allowPeers, remove networkPolicy.enabled, since that policy reopens the ports that yours closes" -}}
 {{- end -}}
 
 {{- if and $values.token.existingReadSecret (not $values.token.existingSecret) -}}

@@ -1,5 +1,5 @@
 {{/*
-The objects beside the workload. The files in deploy/component, deploy/budget and deploy/ready give the reasons for their fields.
+The objects beside the workload. The files in deploy/internal, deploy/budget and deploy/allow-peers give the reasons for their fields.
 */}}
 
 {{/* All of them, for a template file of its own. */}}
@@ -13,10 +13,11 @@ The objects beside the workload. The files in deploy/component, deploy/budget an
 {{ include "gossip-sidecar.readyService" . }}
 {{- end }}
 {{- if $values.podDisruptionBudget.enabled }}
+{{- include "gossip-sidecar.refuseSecondBudget" . }}
 ---
 {{ include "gossip-sidecar.budget" . }}
 {{- end }}
-{{- if or $values.networkPolicy.enabled $values.allowPeers }}
+{{- if include "gossip-sidecar.hasPolicy" . }}
 ---
 {{ include "gossip-sidecar.policy" . }}
 {{- end }}
@@ -81,6 +82,25 @@ spec:
     - {name: gossip, protocol: TCP, port: {{ $port }}, targetPort: {{ $port }}, appProtocol: tcp}
 {{- end -}}
 
+{{/* No template can see what another renders, so this goes by the values with which charts usually turn on a budget. */}}
+{{- define "gossip-sidecar.refuseSecondBudget" -}}
+{{- if eq (toString (index .Values "gossip-sidecar").podDisruptionBudget.enabled) "auto" -}}
+{{- range $name, $budget := pick .Values "podDisruptionBudget" "pdb" -}}
+{{- $isOn := $budget -}}
+{{- if kindIs "map" $budget -}}
+{{- $isOn = dig "enabled" (dig "create" $budget $budget) $budget -}}
+{{- end -}}
+
+{{- if $isOn -}}
+{{- $seen := printf "the value %s gives your chart a PodDisruptionBudget, and two on one pod block every eviction" $name -}}
+{{- $cure := "Set gossip-sidecar.podDisruptionBudget.enabled to false if yours covers the group's pods, and otherwise to true" -}}
+{{- fail (printf "%s. %s" $seen $cure) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* It leaves out the pods of Jobs and DaemonSets, since one of those would block every eviction. */}}
 {{- define "gossip-sidecar.budget" -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -93,6 +113,17 @@ spec:
       {{- include "gossip-sidecar.labels" . | nindent 6 }}
     matchExpressions:
       - {key: batch.kubernetes.io/job-name, operator: DoesNotExist}
+      - {key: pod-template-generation, operator: DoesNotExist}
+{{- end -}}
+
+{{/* Empty if the group gets no NetworkPolicy. */}}
+{{- define "gossip-sidecar.hasPolicy" -}}
+{{- $values := index .Values "gossip-sidecar" -}}
+{{- $isWanted := $values.networkPolicy.enabled -}}
+{{- if eq (toString $isWanted) "auto" -}}
+{{- $isWanted = not (and $values.encryption.enabled (eq $values.encryption.mode "require")) -}}
+{{- end -}}
+{{- if or $isWanted $values.allowPeers }}true{{ end -}}
 {{- end -}}
 
 {{- define "gossip-sidecar.policy" -}}

@@ -1,5 +1,5 @@
 {{/*
-What goes into the pod template of a Deployment, StatefulSet or DaemonSet. deploy/component/core/sidecar.yaml gives the reasons for
+What goes into the pod template of a Deployment, StatefulSet or DaemonSet. deploy/internal/install/sidecar.yaml gives the reasons for
 each field of the container.
 */}}
 
@@ -24,6 +24,28 @@ traffic.sidecar.istio.io/excludeOutboundPorts: {{ $outbound }}
 config.linkerd.io/skip-inbound-ports: {{ $inbound }}
 config.linkerd.io/skip-outbound-ports: {{ $outbound }}
 {{- end -}}
+{{- end -}}
+
+{{/*
+For the pod's affinity. Takes a list of the context and the workload's own affinity, and adds a preference for a node without another
+pod of the group.
+*/}}
+{{- define "gossip-sidecar.affinity" -}}
+{{- if not (and (kindIs "slice" .) (eq (len .) 2) (kindIs "map" (last . | default dict))) -}}
+{{- fail "gossip-sidecar.affinity takes the context and your own affinity as a map, such as (list . .Values.affinity)" -}}
+{{- end -}}
+{{- $affinity := last . | default dict | deepCopy -}}
+
+{{- if include "gossip-sidecar.isOn" (first .) -}}
+{{- $selector := dict "matchLabels" (include "gossip-sidecar.labels" (first .) | fromYaml) -}}
+{{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector) -}}
+{{- $antiAffinity := $affinity.podAntiAffinity | default dict -}}
+{{- $preferred := $antiAffinity.preferredDuringSchedulingIgnoredDuringExecution | default list -}}
+{{- $_ := append $preferred $term | set $antiAffinity "preferredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $_ = set $affinity "podAntiAffinity" $antiAffinity -}}
+{{- end -}}
+
+{{- toYaml $affinity -}}
 {{- end -}}
 
 {{/* The first of the pod's initContainers. */}}
