@@ -75,12 +75,14 @@ problem_kinds! {
     HeldBack {
         name: "held_back",
         remedy: "fix DNS or the network between the pods, or undo the roll-out; to give the map \
-                 up on purpose, set READY_TIMEOUT=10s for one roll-out",
+                 up on purpose, set READY_TIMEOUT=10s for one roll-out; a DaemonSet that DNS or \
+                 the network itself needs must always set READY_TIMEOUT",
     }
     Refused {
         name: "refused",
         remedy: "give all pods the same CLUSTER and gossip key, or undo the roll-out that changed \
-                 them",
+                 them; a running group without a key gets one in three roll-outs, with \
+                 GOSSIP_KEY_MODE set to accept, then send, then require",
     }
     KeysMissing {
         name: "keys_missing",

@@ -144,8 +144,10 @@ fn the_limit_in_the_manifest_is_what_sizing_prints() {
         rest.split_whitespace().next().expect("there is a value").to_owned()
     };
     let quota = value_after("- name: MAX_STORE_BYTES\n              value: ");
+    let key_file = value_after("- name: GOSSIP_KEY_FILE\n              value: ");
 
-    let sizing = stdout(&run(&["sizing"], &[("MAX_STORE_BYTES", &quota)]));
+    let settings = [("MAX_STORE_BYTES", quota.as_str()), ("GOSSIP_KEY_FILE", key_file.as_str())];
+    let sizing = stdout(&run(&["sizing"], &settings));
     let last_line = sizing.lines().last().expect("sizing prints something");
     let limit = last_line.trim().strip_suffix(" MiB  limits.memory").expect("the limit comes last");
 
@@ -159,7 +161,7 @@ fn the_limit_in_the_manifest_is_what_sizing_prints() {
     let larger =
         [("MAX_STORE_BYTES", "64MiB"), ("MAX_VALUE_BYTES", "16MiB"), ("DEFAULTS_DIR", "/defaults")];
     for (name, value) in larger {
-        let more = stdout(&run(&["sizing"], &[("MAX_STORE_BYTES", &quota), (name, value)]));
+        let more = stdout(&run(&["sizing"], &[&settings[..], &[(name, value)]].concat()));
         assert_ne!(more, sizing, "{name}");
     }
 }

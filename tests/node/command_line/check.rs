@@ -152,6 +152,7 @@ fn a_pod_that_is_held_back_counts_until_it_has_the_map() {
     assert_advises_on_policy(&node);
     assert!(node.problems().contains("set READY_TIMEOUT=10s"), "{}", node.problems());
     node.wait_for_log("to give the map up on purpose, set READY_TIMEOUT=10s");
+    node.wait_for_log("a DaemonSet that DNS or the network itself needs must always set");
 
     let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &serving)]);
     node.wait_until_ready();
@@ -200,6 +201,10 @@ fn a_refusal_that_stalls_a_roll_out_counts_at_once() {
     let new = addresses.start(1, &[("GOSSIP_KEY_FILE", &keys), ("DNS_CACHE_TIME", "1h")]);
 
     assert_only_problem(&new, "refused", "not ready");
+
+    let steps = "GOSSIP_KEY_MODE set to accept, then send, then require";
+    assert!(new.problems().contains(steps), "{}", new.problems());
+    new.wait_for_log(steps);
 }
 
 #[test]
