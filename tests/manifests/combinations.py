@@ -86,7 +86,7 @@ def test_each_kustomization_ends_with_its_patches():
 
 def test_a_patch_under_another_key_fails():
     for kustomization in [README, block("docs/EDGE.md", "replicas:")]:
-        done = try_to_install(kustomization.removesuffix("patches:\n") + LARGER_MAP, APPLICATION)
+        done = try_to_install(kustomization.partition("patches:\n")[0] + LARGER_MAP, APPLICATION)
         check(done.returncode != 0, "without the line `patches:`, a pasted patch fails the build", done.stdout)
 
 

@@ -16,6 +16,7 @@ from application import (
     MESH_ANNOTATIONS,
     SCHEDULED_KINDS,
     SIDECAR_FOR,
+    check_refusal,
     documented_patches,
     workload,
 )
@@ -30,6 +31,7 @@ from harness.manifests import (
     pod_of,
     selects,
     settings_of,
+    try_to_kustomize,
 )
 from harness.pages import block
 from harness.report import run_tests, same, suite, tests_in
@@ -103,8 +105,11 @@ def test_objects_land_beside_the_workload():
     same("the kustomization's namespace wins", {it["metadata"]["namespace"] for it in documents}, {"staging"})
 
     other_group = render([workload("StatefulSet", "queue", namespace="queues")], ["statefulset/sidecar"])
-    documents = render([workload(namespace="prod"), *other_group], ["sidecar"])
-    same("another group stays as it is", [it for it in other_group if it not in documents], [])
+    documents = kustomize(layer([workload(namespace="prod")], ["sidecar"]), layer(other_group))
+    same("another group in an outer overlay stays as it is", [it for it in other_group if it not in documents], [])
+
+    done = try_to_kustomize(layer([workload(namespace="prod"), *other_group], ["sidecar"]))
+    check_refusal("another group among the resources, which the components would change too,", done, "needs one main workload")
 
 
 def test_nothing_of_the_users_changes():
