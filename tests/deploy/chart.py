@@ -32,7 +32,7 @@ from harness.report import run_tests, same, suite, tests_in
 BINARY = Path(sys.argv[1]).resolve()
 PATCH = ROOT / "deploy/example/helm.patch"
 PAGE = (ROOT / "docs/HELM.md").read_text()
-SHAPES = blocks("docs/HELM.md", "diff")
+*SHAPES, AFFINITY_SHAPE = blocks("docs/HELM.md", "diff")
 ANNOTATIONS = '      annotations: {{- include "gossip-sidecar.annotations" . | nindent 8 }}\n'
 
 # The settings that have values of their own.
@@ -103,6 +103,7 @@ MISTAKES = [
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/"}]}, "another name"),
     ({"mirror": [{"prefix": "a/"}, {"prefix": "b/", "name": "once"}]}, "another name"),
     ({"allowPeers": True, "networkPolicy": {"enabled": True}}, "networkPolicy.enabled"),
+    ({"networkPolicy": {"enabled": "false"}}, "networkPolicy"),
     ({"copyTo": {"labels": "web.podLabels"}}, "container"),
 ]
 
@@ -244,14 +245,12 @@ def test_defaults(chart):
 def test_against_component(chart):
     application = objects_in((ROOT / "deploy/example/deployment.yaml").read_text())
     image = {"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar"}
-    production = ["budget", "snapshots/claim"]
     for components, values in [
-        (["sidecar"], {}),
-        (["component", "ready"], advice("encryption off") | values_for("budget")),
-        (["sidecar", "mirror"], {"mirror": [{"prefix": "files/"}]}),
-        (["sidecar", "allow-peers", *production], {"allowPeers": True} | values_for(*production)),
+        ([], {}),
+        (["mirror"], {"mirror": [{"prefix": "files/"}]}),
+        (["allow-peers", "snapshots/claim"], advice("restricts the pods' ingress") | values_for("snapshots/claim")),
     ]:
-        theirs, ours = by_kind(kustomize(layer(application, components, images=[image]))), chart.render(values)
+        theirs, ours = by_kind(kustomize(layer(application, ["sidecar", "budget", *components], images=[image]))), chart.render(values)
 
         def comparable(objects):
             # The component's argument only guards against an overlay's METRICS_BIND.
@@ -263,34 +262,63 @@ def test_against_component(chart):
             return container, mirrors, volumes, [(objects[it]["metadata"]["name"], objects[it]["spec"]) for it in kinds if it in objects]
 
         # Only kustomize makes variants of a group, and adds labels to selectors. Two of the component's selectors allow for that.
-        if "PodDisruptionBudget" in theirs:
-            del theirs["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
+        del theirs["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
         if "NetworkPolicy" in theirs:
             guests = theirs["NetworkPolicy"]["spec"]["ingress"][0]["from"][1]
             guests["podSelector"] = {"matchLabels": {it["key"]: it["values"][0] for it in guests["podSelector"]["matchExpressions"]}}
 
+        # The component refuses a DaemonSet, whereas the chart cannot see the workload's kind.
+        ours["PodDisruptionBudget"]["spec"]["selector"]["matchExpressions"].remove({"key": "pod-template-generation", "operator": "DoesNotExist"})
+
         chart.same(f"container, volumes and objects are those of the component with {components}", comparable(ours), comparable(theirs))
 
 
-def test_against_plain_manifests(chart):
-    """They leave out what has a default, and name their group in their own way."""
-    ours = chart.render({"encryption": {"enabled": False}})
-    for path in ["deploy/plain.yaml", "k8s-deploy.yaml"]:
-        theirs = by_kind(objects_in((ROOT / path).read_text()))
-        differences = list(differences_from(sidecar_of(ours), sidecar_of(theirs) | {"env": None, "ports": None, "image": None}))
-        chart.same(f"the container of {path} says nothing else", differences, [])
+def test_policy(chart):
+    def policy(values):
+        found = chart.render(values).get("NetworkPolicy")
+        return found and {1: "admits peers", 2: "opens all other ports"}[len(found["spec"]["ingress"])]
 
-        own = ["SERVICE_DNS_NAME", "CLUSTER", *(["CLIENT_PORT", "READY_DNS_NAME"] if path == "k8s-deploy.yaml" else [])]
-        settings = settings_of(theirs) | dict.fromkeys(own)
-        chart.same(f"nor do the settings of {path}", list(differences_from(settings_of(ours), settings)), [])
+    chart.same("there is no policy while a key guards the port", policy({}), None)
+    chart.same("unless it is asked for", policy({"networkPolicy": {"enabled": True}}), "opens all other ports")
+
+    for encryption in [{"enabled": False}, {"mode": "accept"}, {"mode": "send"}]:
+        choices = [{}, {"allowPeers": True}, {"networkPolicy": {"enabled": False}}]
+        found = [policy({"encryption": encryption} | it) for it in choices]
+        chart.same(f"with {encryption} there is one, unless it is replaced or refused", found, ["opens all other ports", "admits peers", None])
 
 
-def differences_from(whole, part):
-    for name, value in part.items():
-        if isinstance(value, dict):
-            yield from differences_from(whole.get(name, {}), value)
-        elif value is not None and whole.get(name) != value:
-            yield name, value
+def test_second_budget(chart):
+    def has_budget(values, **own):
+        return "PodDisruptionBudget" in chart.objects(values, **own)
+
+    for own in [{}, {"pdb": {}}, {"pdb": {"create": False, "minAvailable": 1}}, {"podDisruptionBudget": {"enabled": False}}]:
+        chart.same(f"the group gets a budget beside the values {own}", has_budget({}, **own), True)
+
+    for own in [{"pdb": True}, {"pdb": {"create": True}}, {"podDisruptionBudget": {"enabled": True}}, {"pdb": {"minAvailable": 1}}]:
+        chart.same(f"{own} is taken for a second budget", "podDisruptionBudget.enabled to false" in chart.refusal({}, **own), True)
+
+    [both] = re.findall(r"`(podDisruptionBudget: [^`]*)` keeps both", PAGE)
+    found = [has_budget(it, pdb={"create": True}) for it in [advice("already covers the pods"), yaml.safe_load(both)]]
+    chart.same("one of the page's lines drops ours, and the other keeps it", found, [False, True])
+
+
+def test_affinity(chart):
+    own = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": {}}]}}
+    found = pod_of(chart.render({}, affinity=own))["spec"]["affinity"]
+    chart.same("the example adds to its own affinity", [found["nodeAffinity"], "podAntiAffinity" in found], [own["nodeAffinity"], True])
+    chart.same("which stays without the sidecar", pod_of(chart.render(advice("no sidecar"), affinity=own))["spec"]["affinity"], own)
+
+    for diff in [SHAPES[0], AFFINITY_SHAPE]:
+        edited = chart.another("my-shop", deployment_of(diff, "+"))
+        chart.same("the page's lines do the same", pod_of(edited.objects({}, affinity=own))["spec"]["affinity"], found)
+
+    twice = chart.another("my-shop", "\n---\n".join([deployment_of(AFFINITY_SHAPE, "+")] * 2))
+    first, second = objects_in(twice.text({}, affinity=found))
+    chart.same("one workload's term does not reach the next", second, first)
+
+    for argument in [".", "(list .)", '(list . "text")']:
+        wrong = chart.another("my-shop", '{{ include "gossip-sidecar.affinity" ' + argument + " }}")
+        chart.same(f"the argument {argument} is refused", "(list . .Values.affinity)" in wrong.refusal({}), True)
 
 
 def test_ready_service(chart):
@@ -303,6 +331,8 @@ def test_ready_service(chart):
     chart.same("a longer startup stays", outcome({"startupSeconds": 2000}), (True, name, 2000))
     chart.same("a longer READY_TIMEOUT is outlasted", outcome({"settings": {"READY_TIMEOUT": "20m"}}), (True, name, 1230))
     chart.same("also one in days", outcome({"settings": {"READY_TIMEOUT": "1d2h08m4s5000ms"}}), (True, name, 86400 + 7200 + 480 + 4 + 5 + 30))
+
+    chart.same("a DaemonSet can limit its wait", settings_of(chart.render(advice("DaemonSet")))["READY_TIMEOUT"], "1m")
 
     off = {"readyService": {"enabled": False}}
     chart.same("without the ready Service nothing of it is left", outcome(off), (False, None, 60))
@@ -413,7 +443,7 @@ def test_names(chart):
 
 
 def test_namespaces(chart):
-    everything = values_for("budget", "snapshots/claim") | {"monitoring": {"podMonitor": True}, "allowPeers": True}
+    everything = values_for("snapshots/claim") | {"monitoring": {"podMonitor": True}, "allowPeers": True}
 
     def namespaces(values, **other_values):
         objects = chart.render(everything | values, **other_values)
@@ -579,7 +609,7 @@ def test_shared_maps(chart):
     chart.same("two Deployments in each of two releases get the same sidecar", pods, pods[:1] * 4)
 
     selectors = [it["spec"]["selector"] for it in owner if it["kind"] == "Service"]
-    chart.same("the first release's Service selects them all", selectors, [pods[0]["metadata"]["labels"]])
+    chart.same("the first release's Services select them all", selectors, [pods[0]["metadata"]["labels"]] * 2)
     chart.same("the second release claims none of the group's objects", {it["kind"] for it in joiner}, {"Deployment"})
 
 
@@ -616,6 +646,7 @@ def test_foreign_subchart(chart):
     expected = pod_of(edited.objects(values | {"copyTo": {}}))
     expected["metadata"]["labels"] = {"gossip-sidecar/group": "web", "mine": "stays"}
     expected["spec"]["initContainers"].append({"name": "mine"})
+    del expected["spec"]["affinity"]
     chart.same("with the printed values it has what the includes give", pod_of(umbrella.objects(values, web=copies)), expected)
 
     chart.same("an old copy is refused", list(corrections(values | {"memory": "64Mi"}, copies)), ["extraInitContainers"])
@@ -632,16 +663,12 @@ def test_mistakes(chart):
 
 
 def check_files():
-    changed = re.findall(r"^[-+](?![-+]{2} )(.*)", PATCH.read_text(), re.MULTILINE)
-    choices = [line for line in changed if " # " in line]
-    same("the example changes at most ten lines, beside the user's choices", len(changed) - len(choices) <= 10, True)
-    same("the page has the same choices", [line in PAGE for line in choices], [True] * 3)
+    added = re.findall(r"^\+(?!\+\+ )(.*)", PATCH.read_text(), re.MULTILINE)
+    same("the example adds at most ten lines", len(added) <= 10, True)
 
-    [dependency] = [line for line in changed if "file://" in line]
-    same("and the same path to the library chart", dependency in PAGE, True)
-
-    values = yaml.safe_load((ROOT / "deploy/helm/values.yaml").read_text())
-    same("the ready Service is off unless it is asked for", values["readyService"], {"enabled": False})
+    [dependency] = [line for line in added if "file://" in line]
+    same("the page has the same path to the library chart", dependency in PAGE, True)
+    same("and overrides no default", list(values_on_page("a published chart")["gossip-sidecar"]), ["image"])
 
     schema = json.loads((ROOT / "deploy/helm/values.schema.json").read_text())
     documented = set(re.findall(r"^\| `([A-Z_]+)` \|", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))

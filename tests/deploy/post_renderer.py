@@ -26,6 +26,7 @@ INSTALLS = {"helm": "helm plugin install", "helm3": "--post-renderer ./"}
 
 MEMBERS = ["Deployment my-shop", "Deployment my-shop-worker"]
 SERVICES = ["Service my-shop-gossip", "Service my-shop-ready"]
+BUDGET = "PodDisruptionBudget my-shop-gossip"
 
 
 def by_name(text):
@@ -109,7 +110,7 @@ def test_bystanders(user):
     before, after = user.render_chart_alone(), user.render()
     bystanders = ["Deployment my-shop-database", "Job my-shop-prepare", "Pod my-shop-test"]
 
-    user.same("only the Services are added", sorted(after), sorted([*before, *SERVICES]))
+    user.same("only the Services and the budget are added", sorted(after), sorted([*before, *SERVICES, BUDGET]))
     user.same("the database, the hook and the test stay", [after[it] for it in bystanders], [before[it] for it in bystanders])
     user.same("no file is left behind", sorted(user.folder.rglob("*")), files)
 
@@ -135,6 +136,16 @@ def test_claim(user):
     claims = [it["metadata"] for it in user.render().values() if it["kind"] == "PersistentVolumeClaim"]
     policies = {it["name"]: it.get("annotations", {}).get("helm.sh/resource-policy") for it in claims}
     user.same("Helm keeps the sidecar's claim, and treats the chart's as before", policies, {"my-shop-gossip": "keep", "uploads": None})
+
+
+def test_budget_of_the_chart(user):
+    user.add_template("{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: my-shop-database}}")
+    user.check_refusal("the chart's own budget fails Helm", "gossip-sidecar/covers: other-pods")
+
+    roles = user.folder / ROLES
+    roles.write_text(roles.read_text() + block(PAGE, "other-pods"))
+    budgets = {name for name, it in user.render().items() if it["kind"] == "PodDisruptionBudget"}
+    user.same("the page's patch keeps both", budgets, {BUDGET, "PodDisruptionBudget my-shop-database"})
 
 
 def test_stateful_set(user):

@@ -14,13 +14,12 @@ import tempfile
 import threading
 
 import yaml
-from application import GROUP_LABEL, workload
+from application import GROUP_LABEL, check_refusal, workload
 from harness import ROOT
 from harness.commands import attempt, output_of, run
 from harness.manifests import (
     KUSTOMIZE,
     application_in,
-    init_container,
     kustomize,
     layer,
     objects_in,
@@ -29,6 +28,7 @@ from harness.manifests import (
     selects,
     settings_of,
     try_helm,
+    try_to_kustomize,
 )
 from harness.pages import block
 from harness.report import run_tests, same, suite, tests_in
@@ -121,7 +121,7 @@ def test_the_nested_layout_is_deployed_once():
     same("both programs deploy the same", by_flux, by_argo)
 
     readme = yaml.safe_load(block("README.md", "resources: [../my-shop]"))
-    expected = kustomize(layer([workload(name="my-shop")]), layer([], ["sidecar"], images=readme["images"]))
+    expected = kustomize(layer([workload(name="my-shop")]), layer([], ["sidecar", "budget"], images=readme["images"]))
     same("that is what the README's install gives", by_flux, expected)
 
 
@@ -219,13 +219,6 @@ def test_argo_takes_a_chart_through_kustomize():
     same("both Services are in the release's namespace", [it["namespace"] for it in services], ["prod", "prod"])
 
 
-def encrypted_plain_manifests():
-    """deploy/plain.yaml after the steps that its comments give for encryption."""
-    text = (ROOT / "deploy/plain.yaml").read_text()
-    text = re.sub(r"# (- \{name: GOSSIP_KEY_FILE|volumeMounts:|volumes:|  - \{name: gossip-key)", r"\1", text)
-    return objects_in(text.replace("memory: 31Mi", "memory: 32Mi"))
-
-
 def test_a_helm_release_takes_the_plain_blocks():
     *services, release = objects_in((ROOT / "deploy/example/helmrelease.yaml").read_text())
     [renderer] = release["spec"]["postRenderers"]
@@ -237,12 +230,25 @@ def test_a_helm_release_takes_the_plain_blocks():
     [patched] = [it for it in after if it not in before]
     same("one workload is patched", pod_of(patched)["metadata"]["labels"][GROUP_LABEL], patched["metadata"]["name"])
     same("both Services list its pods", [selects({"matchLabels": it["spec"]["selector"]}, patched) for it in services], [True, True])
+    same("they are those of plain.yaml", services, of_kind("Service", objects_in((ROOT / "deploy/plain.yaml").read_text())))
+    same("the sidecar starts first", names_of_init_containers(patched), ["gossip-sidecar", "migrate"])
 
-    plain = encrypted_plain_manifests()
-    [model] = of_kind("Deployment", plain)
-    same("the Services are those of plain.yaml", services, of_kind("Service", plain))
-    same("so is the sidecar, which starts first", pod_of(patched)["spec"]["initContainers"][0], init_container(model))
-    same("and so is the key's volume", pod_of(patched)["spec"]["volumes"][0], pod_of(model)["spec"]["volumes"][0])
+
+def test_a_helm_release_keeps_the_charts_own_affinity():
+    *_, release = objects_in((ROOT / "deploy/example/helmrelease.yaml").read_text())
+    container, spreading = release["spec"]["postRenderers"][0]["kustomize"]["patches"]
+
+    preferred = "preferredDuringSchedulingIgnoredDuringExecution"
+    own_term = {"weight": 1, "podAffinityTerm": {"topologyKey": "topology.kubernetes.io/zone"}}
+    document = workload(name="my-shop")
+    pod_of(document)["spec"]["affinity"] = {"podAntiAffinity": {preferred: [own_term]}}
+    check_refusal("a chart's own preferred term", try_to_kustomize(layer([document], patches=[container, spreading])), preferred)
+
+    # As the file's comment says.
+    appending = spreading | {"patch": yaml.safe_dump(yaml.safe_load(spreading["patch"])[2:])}
+    [patched] = kustomize(layer([document], patches=[container, appending]))
+    first, second = pod_of(patched)["spec"]["affinity"]["podAntiAffinity"][preferred]
+    same("without the first two operations, both terms are there", [first, second["weight"]], [own_term, 100])
 
 
 with suite("gitops"):

@@ -8,8 +8,8 @@ use std::path::Path;
 const MANIFESTS: [(&str, &str); 5] = [
     ("k8s-deploy.yaml", "failureThreshold: "),
     ("deploy/plain.yaml", "failureThreshold: "),
-    ("deploy/ready/sidecar.yaml", "failureThreshold: "),
-    ("deploy/injection/policy.yaml", "startupProbe/failureThreshold\", value: "),
+    ("deploy/internal/install/sidecar.yaml", "failureThreshold: "),
+    ("deploy/injection/policy.yaml", "failureThreshold: "),
     ("deploy/helm/templates/_pod.tpl", "$seconds = max $seconds "),
 ];
 

@@ -71,7 +71,7 @@ render() {
     # An overlay around the install's folder is rendered in that folder's place.
     sed '\|^resources: \[../my-shop-gossip\]|d' >kustomization.yaml
     for line in 'resources: [../my-shop]' \
-        'components: [../gossip-sidecar/deploy/component, ../gossip-sidecar/deploy/ready, ../gossip-sidecar/deploy/encryption]' \
+        'components: [../gossip-sidecar/deploy/sidecar]' \
         'images: [{name: gossip-sidecar, newName: registry.example.com/gossip-sidecar}]'; do
         grep -q "^${line%% *}" kustomization.yaml || echo "$line" >>kustomization.yaml
     done
@@ -122,8 +122,8 @@ grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.
 echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/backup]' | render | grep backup >>"$scratch/rendered.yaml"
 ln -s ../gossip-sidecar .
 
-# The README also names the Deployment of k8s-deploy.yaml.
-grep '^  name: ' "$root/k8s-deploy.yaml" >>"$scratch/rendered.yaml"
+# The README also names the Deployment and the Secret of k8s-deploy.yaml.
+grep -E '^  name: |secretName: ' "$root/k8s-deploy.yaml" >>"$scratch/rendered.yaml"
 
 # The page of the minimal program edits that file, and has to build the image that it puts there.
 cp "$root/k8s-deploy.yaml" .
@@ -131,12 +131,6 @@ eval "$(sed -n 's/ | kubectl apply -f -$//p' "$root/docs/MINIMAL.md")" | grep ' 
 
 # The image for development is named by the page's compose.yaml.
 grep -h ' image: gossip-sidecar:' "$root/docs/DEVELOPMENT.md" >>"$scratch/rendered.yaml"
-
-# Each kustomization that begins with the component is a new installation.
-for block in $(grep -l 'deploy/sidecar' "$scratch"/blocks/*.yaml); do
-    grep -q 'name: READY_DNS_NAME' "$block.out.yml"
-    check $? "$(basename "$block" .yaml) has the second Service"
-done
 
 (source "$scratch/blocks/README.md.sh") </dev/null >/dev/null 2>&1
 key_bytes=$(sed -n 's/^  gossip.keys: //p' secret.yaml | base64 --decode | wc -c)

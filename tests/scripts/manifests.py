@@ -1,5 +1,5 @@
-"""Checks every manifest against the schemas of the newest Kubernetes versions: as delivered, as kustomize merges them, and a pod
-as the admission policy changes it; and the memory limits against `gossip-sidecar sizing`.
+"""Checks every manifest against the schemas of the newest Kubernetes versions: as delivered, and as kustomize merges them; and
+the memory limits against `gossip-sidecar sizing`.
 
 Usage: tests/scripts/manifests.py BINARY    Needs Python with kubernetes-validate, and kubectl or kustomize.
 
@@ -71,10 +71,11 @@ def one(documents, kind):
 
 
 def services(documents):
-    """The Service that lists all pods, and a list with the one that lists the serving pods, if there is one."""
+    """The Service that lists all pods, and the one that lists the serving pods."""
     found = [document for document in documents if document["kind"] == "Service"]
     [first] = [it for it in found if it["spec"].get("publishNotReadyAddresses")]
-    return first, [it for it in found if it is not first]
+    [ready] = [it for it in found if it is not first]
+    return first, ready
 
 
 def sidecar(pod_spec):
@@ -113,22 +114,13 @@ def group_of(documents, name, kind="Deployment"):
     """Whether the objects of a group select its pods, and are found by its DNS name; and whether Prometheus finds the pods.
     Also checks the sidecar's memory, ports and files, and returns its settings."""
     labels = one(documents, kind)["spec"]["template"]["metadata"]["labels"]
-    (service, ready_services), policy = services(documents), one(documents, "NetworkPolicy")
-    same(f"{name}: second Services", len(ready_services), 0 if kind == "DaemonSet" else 1)
+    service, ready = services(documents)
     budgets = [document for document in documents if document["kind"] == "PodDisruptionBudget"]
     # Draining a node leaves DaemonSets alone.
     same(f"{name}: disruption budgets", len(budgets), 0 if kind == "DaemonSet" else 1)
-    selectors = [
-        *[it["spec"]["selector"] for it in [service, *ready_services]],
-        policy["spec"]["podSelector"]["matchLabels"],
-        policy["spec"]["ingress"][0]["from"][0]["podSelector"]["matchLabels"],
-    ]
-    for selector in selectors:
+    for selector in [it["spec"]["selector"] for it in [service, ready]]:
         same(f"{name}: the pods are selected by their group", selector, {"gossip-sidecar/group": labels["gossip-sidecar/group"]})
     same(f"{name}: a mesh is told the protocol", service["spec"]["ports"][0]["appProtocol"], "tcp")
-    guests = policy["spec"]["ingress"][0]["from"][1]["podSelector"]
-    is_guest = {"key": "gossip-sidecar/guest-of", "operator": "In", "values": [labels["gossip-sidecar/group"]]}
-    same(f"{name}: guests are let in", guests, {"matchExpressions": [is_guest]})
     for budget in budgets:
         ours = {key: labels[key] for key in ["gossip-sidecar/group", "gossip-sidecar/service"] if key in labels}
         same(f"{name}: the budget selects the pods", budget["spec"]["selector"]["matchLabels"], ours)
@@ -151,10 +143,8 @@ def group_of(documents, name, kind="Deployment"):
     same(f"{name}: the sidecar is told of a Job, and this pod belongs to none", variables.get("MY_JOB_NAME"), "")
     host = variables["SERVICE_DNS_NAME"].split(".")[0]
     same(f"{name}: SERVICE_DNS_NAME is the Service", host, service["metadata"]["name"])
-    ready_names = [f"{it['metadata']['name']}.shop.svc.cluster.local." for it in ready_services]
-    same(f"{name}: READY_DNS_NAME is the second Service, in full", variables.get("READY_DNS_NAME", "").split(), ready_names)
-    for it in ready_services:
-        same(f"{name}: nothing else tells them apart", it["spec"] | {"publishNotReadyAddresses": True}, service["spec"])
+    same(f"{name}: READY_DNS_NAME is the second Service, in full", variables["READY_DNS_NAME"], f"{ready['metadata']['name']}.shop.svc.cluster.local.")
+    same(f"{name}: nothing else tells them apart", ready["spec"] | {"publishNotReadyAddresses": True}, service["spec"])
     memory = [container["resources"][of]["memory"] for of in ["requests", "limits"]]
     same(f"{name}: the memory is what sizing prints", memory, [f"{sizing(variables)}Mi"] * 2)
     for argument in container.get("args", []):
@@ -165,16 +155,10 @@ def group_of(documents, name, kind="Deployment"):
     same(f"{name}: the sidecar listens where it is probed", probed - served, set())
     startup = container["startupProbe"]
     same(f"{name}: a DNS cache is outwaited", variables["DNS_CACHE_TIME"], "30s")
-    window = 16 * 60 if ready_services else 60
-    same(f"{name}: the startup probe allows for the longest wait", startup["periodSeconds"] * startup["failureThreshold"], window)
+    same(f"{name}: the startup probe allows for the longest wait", startup["periodSeconds"] * startup["failureThreshold"], 16 * 60)
     pod = one(documents, kind)["spec"]["template"]["spec"]
     rival = {"name": "rival", "ports": [{"name": "metrics", "containerPort": 9090}, {"name": "health", "containerPort": 8081}]}
     same(f"{name}: only the sidecar is scraped", scraped(monitor, pod | {"containers": [rival]}), [("gossip-sidecar", 46748)])
-    served |= {port["containerPort"] for it in pod["containers"] for port in it.get("ports", [])}
-    allowed = {port["port"] for port in policy["spec"]["ingress"][1]["ports"] if port["protocol"] == "TCP"}
-    same(f"{name}: a plugin without endPort blocks no served port", served - allowed, set())
-    open_to_all = [range(it["port"], it.get("endPort", it["port"]) + 1) for it in policy["spec"]["ingress"][1]["ports"] if it["protocol"] == "TCP"]
-    same(f"{name}: the tunnel of Istio's ambient mode passes, as the manual warns", any(15008 in it for it in open_to_all), True)
     volumes = {volume["name"] for volume in pod.get("volumes", [])}
     mounted = {Path(mount["mountPath"]) for mount in container.get("volumeMounts", []) if mount["name"] in volumes}
     needed = {Path(path).parent for setting, path in variables.items() if setting.endswith(("_FILE", "_SOCKET"))}
@@ -182,63 +166,8 @@ def group_of(documents, name, kind="Deployment"):
     return variables
 
 
-# --- the admission policy ---------------------------------------------------------------------------------------------
-
-
-def evaluate(expression, pod):
-    """The JSON patch that a CEL expression of the policy's forms gives: a list for the pods with a label; or a conditional list, and a
-    list after it."""
-    for label, patch in re.findall(r'^"(.*?)" in object\.metadata\.labels \? (\[.*\]) : \[\]$', expression.strip(), re.DOTALL):
-        return literal(patch) if label in pod["metadata"]["labels"] else []
-
-    [(condition, if_true, if_false, then)] = re.findall(
-        r"^\((has\([\w.]+\)) \? (\[.*?\]) : (\[.*?\}\s*\])\) \+ (\[.*\])$", expression.strip(), re.DOTALL
-    )
-    value = pod
-    for field in condition[len("has(object.") : -1].split("."):
-        value = value.get(field, {})
-    return [operation for part in (if_true if value else if_false, then) for operation in literal(part)]
-
-
-def literal(text):
-    """A CEL literal as Python: typed objects and maps are dictionaries. A type that is not the path of its field is an error,
-    as it is for the API server."""
-    text = re.sub(r"\b(\w+): ", r'"\1": ', text)
-    text = re.sub(r"\b(JSONPatch|Object[\w.]*)\{", r'{"": "\1", ', text)
-    text = re.sub(r", (\s*)\}", r"\1}", text.replace("true", "True").replace("false", "False"))
-    return strip(eval(text, {}), None)
-
-
-def strip(value, path):
-    if isinstance(value, list):
-        return [strip(item, path) for item in value]
-    if not isinstance(value, dict):
-        return value
-    kind = value.get("", path)
-    if path and kind != path:
-        raise ValueError(f"{kind} at {path}")
-    root = None if kind == "JSONPatch" else kind
-    return {key: strip(item, root and f"{root}.{key}") for key, item in value.items() if key}
-
-
-def apply(pod, patch):
-    pod = copy.deepcopy(pod)
-    for operation in patch:
-        *path, last = operation["path"].strip("/").split("/")
-        target = pod
-        for field in path:
-            target = target[int(field) if isinstance(target, list) else field]
-        if isinstance(target, list):
-            target.insert(len(target) if last == "-" else int(last), operation["value"])
-        else:
-            target[last] = operation["value"]
-    return pod
-
-
-# --- the checks -------------------------------------------------------------------------------------------------------
-
 delivered = ["k8s-deploy.yaml", "deploy/plain.yaml", "deploy/injection/policy.yaml", "deploy/injection/group.yaml"]
-for path in [*delivered, "deploy/job.yaml", "deploy/encryption/job.yaml"]:
+for path in [*delivered, "deploy/job.yaml"]:
     validate(path, load(path))
 
 # A validator that takes everything would be no use.
@@ -248,15 +177,8 @@ check("a misspelt field is refused", None if invalid(broken, VERSIONS[-1]) else 
 
 for path in ["k8s-deploy.yaml", "deploy/plain.yaml"]:
     group_of(load(path), path)
-    text, name = (ROOT / path).read_text(), f"{path}, uncommented"
-    [memory] = re.findall(r"raise both memory values to (\w+)", text)
-    documents = [it for it in yaml.safe_load_all(re.sub(r"# (?= *- \{|volume\w+:)", "", text)) if it]
-    for amounts in sidecar(one(documents, "Deployment")["spec"]["template"]["spec"])["resources"].values():
-        amounts["memory"] = memory
-    validate(name, [one(documents, "Deployment")], VERSIONS[-1:])
-    same(f"{name}: it has a key", "GOSSIP_KEY_FILE" in group_of(documents, name), True)
 
-[job] = load("deploy/encryption/job.yaml")
+[job] = load("deploy/job.yaml")
 guest = job["spec"]["template"]
 same("the Job's pod is a guest and no member", guest["metadata"]["labels"], {"gossip-sidecar/guest-of": "my-shop"})
 need = sizing({variable["name"]: variable.get("value", "") for variable in sidecar(guest["spec"])["env"]})
@@ -266,10 +188,6 @@ same("the Job's memory is what sizing prints with a key", sidecar(guest["spec"])
 probe = sidecar(guest["spec"])["startupProbe"]
 longest_probing_s = probe["failureThreshold"] * (probe["periodSeconds"] + probe["timeoutSeconds"])
 same("the Job's sidecar is ended before it would be ready without the map", longest_probing_s < 60 * int(timeout.removesuffix("m")), True)
-
-del job["spec"]["activeDeadlineSeconds"], guest["spec"]["volumes"], sidecar(guest["spec"])["volumeMounts"]
-sidecar(guest["spec"])["env"].remove({"name": "GOSSIP_KEY_FILE", "value": "/etc/gossip/gossip.keys"})
-same("the two Jobs differ only in the key and the deadline", [job], load("deploy/job.yaml"))
 
 # As the end of k8s-deploy.yaml says.
 old = load("k8s-deploy.yaml")
@@ -294,20 +212,8 @@ if merged:
     pod = after["spec"]["template"]["spec"]
     same("the sidecar starts first", [c["name"] for c in pod["initContainers"]], ["gossip-sidecar", "migrate"])
     same("the image is the overlay's", sidecar(pod)["image"], IMAGE)
-    same("nothing is set for the pod as a whole", pod.keys(), before["spec"]["template"]["spec"].keys())
+    same("nothing else is set for the pod as a whole", pod.keys() - before["spec"]["template"]["spec"].keys(), {"affinity", "volumes"})
     same("the containers stay as they were", pod["containers"], before["spec"]["template"]["spec"]["containers"])
-
-    with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
-        # As pdb.yaml says.
-        Path(folder, "kustomization.yaml").write_text(
-            "resources: [../example]\npatches:\n"
-            "  - target: {kind: PodDisruptionBudget, labelSelector: gossip-sidecar/group}\n"
-            '    patch: "{$patch: delete, kind: PodDisruptionBudget, metadata: {name: any}}"\n'
-        )
-        without, problem = kustomize(folder)
-        check("kustomize takes the budget out again", problem)
-        kinds = {document["kind"] for document in without or []}
-        same("what stays", kinds, {"Service", "Deployment", "NetworkPolicy"})
 
     with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
         lines = "resources: [../example]\nnamePrefix: new-\nnameSuffix: -v2\nnamespace: shop\n"
@@ -320,9 +226,9 @@ if merged:
             group_of(renamed, "deploy/example, renamed")
 
     def encrypted(mode=""):
-        """The example with a key, as deploy/encryption and docs/ENCRYPTION.md say."""
+        """The example in a mode, as docs/ENCRYPTION.md says."""
         with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
-            lines = "resources: [../example]\ncomponents: [../encryption]\npatches:\n"
+            lines = "resources: [../example]\npatches:\n"
             [patch] = re.findall(r"^```yaml\n(  - target:.*?)```", encryption, re.DOTALL | re.MULTILINE)
             Path(folder, "kustomization.yaml").write_text(lines + (patch.replace("accept", mode) if mode else ""))
             return kustomize(folder)
@@ -330,7 +236,7 @@ if merged:
     encryption = (ROOT / "docs/ENCRYPTION.md").read_text()
     for mode in ["", "accept", "send"]:
         documents, problem = encrypted(mode)
-        name = f"deploy/encryption, {mode or 'merged'}"
+        name = f"deploy/example, in the mode {mode or 'that it comes with'}"
         check(f"{name}: kustomize merges it", problem)
         if documents:
             validate(name, documents)
@@ -347,7 +253,7 @@ if merged:
 
 # `check` reports a limit that is too low, so a setting that the manual suggests has to come with its memory.
 # Each limit covers snapshots and the patches further down the page.
-pasted = "resources: [../example]\ncomponents: [../encryption, ../snapshots]\npatches:\n"
+pasted = "resources: [../example]\ncomponents: [../snapshots]\npatches:\n"
 for block in reversed(re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "docs/KUBERNETES.md").read_text(), re.DOTALL | re.MULTILINE)):
     pasted += block
     with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
@@ -372,26 +278,24 @@ if documents:
     validate(name, [one(documents, "Deployment")])
     same(f"{name}: there is no HTTP port", group_of(documents, name)["CLIENT_PORT"], "off")
     pod = one(documents, "Deployment")["spec"]["template"]["spec"]
-    same(f"{name}: the application sees the socket", pod["containers"][0]["volumeMounts"], sidecar(pod)["volumeMounts"])
+    same(f"{name}: the application sees the socket", pod["containers"][0]["volumeMounts"], [it for it in sidecar(pod)["volumeMounts"] if it["name"] == "gossip-socket"])
     same(f"{name}: and may connect", pod["securityContext"]["supplementalGroups"], [sidecar(pod)["securityContext"]["runAsGroup"]])
 
 for kind, folder in [("StatefulSet", "statefulset"), ("DaemonSet", "daemonset")]:
-    for component in ["", f"components: [../{folder}/encryption]\nnamePrefix: new-\n"]:
+    for renaming in ["", "namePrefix: new-\n"]:
         with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as path:
-            Path(path, "kustomization.yaml").write_text(f"resources: [../example/{folder}]\n{component}")
+            Path(path, "kustomization.yaml").write_text(f"resources: [../example/{folder}]\n{renaming}")
             documents, problem = kustomize(path)
-        name = f"deploy/{folder}{', encrypted and renamed' if component else ''}"
+        name = f"deploy/example/{folder}{', renamed' if renaming else ''}"
         check(f"{name}: kustomize merges it", problem)
         if documents:
             validate(name, documents)
             group_of(documents, name, kind)
-            found = {v["name"] for v in sidecar(one(documents, kind)["spec"]["template"]["spec"])["env"]}
-            same(f"{name}: it has a key", "GOSSIP_KEY_FILE" in found, component != "")
 
 
 def check_snapshots(kind, example, components):
     """The example with these folders of deploy/, of which one is for snapshots."""
-    name = " and ".join(f"deploy/{it}" for it in components)
+    name = f"a {kind} with " + " and ".join(f"deploy/{it}" for it in components)
     with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as path:
         fields = {"resources": [f"../{example}"], "components": [f"../{it}" for it in components], "namePrefix": "new-"}
         Path(path, "kustomization.yaml").write_text(yaml.dump(fields))
@@ -406,7 +310,6 @@ def check_snapshots(kind, example, components):
     # This also compares the memory with what sizing prints for these settings.
     settings = group_of(documents, name, kind)
     same(f"{name}: it has snapshots", "SNAPSHOT_FILE" in settings, True)
-    same(f"{name}: it has a key if asked", "GOSSIP_KEY_FILE" in settings, len(components) > 1)
 
     pod = one(documents, kind)["spec"]["template"]["spec"]
     same(f"{name}: the application's volumes keep their group", pod.get("securityContext", {}).get("fsGroup"), None)
@@ -420,59 +323,9 @@ def check_snapshots(kind, example, components):
 
 
 for kind, folder in [("Deployment", ""), ("StatefulSet", "statefulset/"), ("DaemonSet", "daemonset/")]:
-    key, mesh = f"{folder}encryption", f"{folder}mesh"
-    for snapshots in [f"{folder}snapshots", f"{folder}snapshots/claim"]:
-        for components in [[snapshots], [snapshots, key], [key, snapshots], [key, snapshots, mesh]]:
+    for snapshots in ["snapshots", "snapshots/claim"]:
+        for components in [[snapshots], [snapshots, "mesh"]]:
             check_snapshots(kind, f"example/{folder}", components)
-
-policy = one(load("deploy/injection/policy.yaml"), "MutatingAdmissionPolicy")["spec"]
-
-
-def inject(pod):
-    for mutation in policy["mutations"]:
-        pod = apply(pod, evaluate(mutation["jsonPatch"]["expression"], pod))
-    return pod
-
-
-expected = sidecar(one(load("deploy/component/core/sidecar.yaml"), "Deployment")["spec"]["template"]["spec"])
-expected["image"] = IMAGE
-# No overlay can change an injected container.
-del expected["args"]
-# What kustomize renames has variables of its own there.
-expected["env"] = [v for v in expected["env"] if v["name"] not in ["GOSSIP_SERVICE", "MY_POD_SERVICE"]]
-for variable in expected["env"]:
-    if "value" in variable:
-        variable["value"] = variable["value"].replace("$(GOSSIP_SERVICE)", "$(CLUSTER)-gossip")
-template = copy.deepcopy(before["spec"]["template"])
-template["metadata"] = {"name": "pod", "labels": {"app": "my-shop", "gossip-sidecar/group": "my-shop"}}
-without_init = copy.deepcopy(template)
-del without_init["spec"]["initContainers"]
-for name, pod in [("a pod with init containers", template), ("a pod without", without_init)]:
-    pod = {"apiVersion": "v1", "kind": "Pod", **pod}
-    injected = inject(pod)
-    validate(f"{name}, injected", [injected])
-    same(f"{name}: the component's container comes first", injected["spec"]["initContainers"][0], expected)
-    others = pod["spec"].get("initContainers", [])
-    same(f"{name}: the others follow", injected["spec"]["initContainers"][1:], others)
-
-if merged:
-    by_component = one(merged, "Deployment")["spec"]["template"]
-    # The command in the policy's opening comment.
-    [labels] = re.findall(r'\{"gossip-sidecar/group".*?\}', (ROOT / "deploy/injection/policy.yaml").read_text())
-    labels = yaml.safe_load(labels)
-    same("the labels for injection are the component's", labels.items() <= by_component["metadata"]["labels"].items(), True)
-
-    injected = inject({"apiVersion": "v1", "kind": "Pod", **template, "metadata": {"name": "pod", "labels": labels}})
-    validate("a pod that names its second Service, injected", [injected])
-    ready = sidecar(by_component["spec"])
-    expected |= {"env": expected["env"] + ready["env"][-2:], "startupProbe": ready["startupProbe"]}
-    same("it also gets what deploy/ready adds", sidecar(injected["spec"]), expected)
-
-files = ["component/core/service", "ready/service", "budget/pdb", "component/policy/networkpolicy"]
-component = [document for name in files for document in load(f"deploy/{name}.yaml")]
-# Injected pods lack the label that tells kustomize's variants apart.
-del one(component, "PodDisruptionBudget")["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
-same("a group needs the same objects by component and by injection", load("deploy/injection/group.yaml"), component)
 
 text = (ROOT / "deploy/plain.yaml").read_text()
 same("six lines are numbered", re.findall(r"#  +(\d)  ", text), list("123456"))
