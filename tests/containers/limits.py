@@ -1,6 +1,5 @@
 """The image at the limits of its container: of memory, with maps that are filled to the brim, and of processes."""
 
-import base64
 import collections
 import concurrent.futures
 import os
@@ -11,7 +10,7 @@ from pathlib import Path
 from harness.report import check, eventually
 from harness.sidecar import Sidecar
 from harness.wait import until, until_same
-from pod import IMAGE, docker, group, lone_pod
+from pod import IMAGE, KEY_FILE, docker, group, lone_pod
 
 MIB_VALUE = os.urandom(1 << 20)
 
@@ -19,7 +18,7 @@ MIB_VALUE = os.urandom(1 << 20)
 def with_quota(quota):
     """The flags for this MAX_STORE_BYTES, and for the memory limit that `sizing` prints for it."""
     setting = f"--env=MAX_STORE_BYTES={quota}"
-    sizing = docker("run", "--rm", "--network=none", setting, IMAGE, "sizing")
+    sizing = docker("run", "--rm", "--network=none", setting, "--env=GOSSIP_KEY_FILE=any", IMAGE, "sizing")
     limit_mib = re.search(r"(\d+) MiB  limits.memory", sizing)[1]
     return [setting, f"--memory={limit_mib}m", f"--memory-swap={limit_mib}m"]
 
@@ -83,22 +82,16 @@ def test_full_maps_meet():
 
 def test_forty_pods_confirm():
     """First all clients write to one pod, and then each to a pod of its own."""
-    with tempfile.NamedTemporaryFile() as key:
-        key.write(base64.b64encode(os.urandom(32)))
-        key.flush()
-        Path(key.name).chmod(0o644)
+    with group(40) as pods:
+        check(pods[0].fill(str, 100) == 507, "forty pods: the map is full")
+        check_survival("forty pods, filled", pods, pods[0].stat("keys"))
 
-        encrypted = [f"--volume={key.name}:/key:ro", "--env=GOSSIP_KEY_FILE=/key", "--memory=32m", "--memory-swap=32m"]
-        with group(40, *encrypted) as pods:
-            check(pods[0].fill(str, 100) == 507, "forty pods: the map is full")
-            check_survival("forty pods, filled", pods, pods[0].stat("keys"))
+        for name, writers in [("one writer", [pods[0]] * 32), ("32 writers", pods[:32])]:
+            statuses = confirm_at_once(writers)
+            check(set(statuses) == {204}, f"forty pods, {name}: all writes of 32 clients are confirmed", statuses)
 
-            for name, writers in [("one writer", [pods[0]] * 32), ("32 writers", pods[:32])]:
-                statuses = confirm_at_once(writers)
-                check(set(statuses) == {204}, f"forty pods, {name}: all writes of 32 clients are confirmed", statuses)
-
-            check_survival("forty pods, confirmed", pods, pods[0].stat("keys"))
-            eventually("forty pods: a writer keeps a connection to each peer", lambda: pods[0].stat("keptConnections") == 39)
+        check_survival("forty pods, confirmed", pods, pods[0].stat("keys"))
+        eventually("forty pods: a writer keeps a connection to each peer", lambda: pods[0].stat("keptConnections") == 39)
 
 
 def test_freed_memory():
@@ -148,6 +141,7 @@ def test_no_threads():
             check(pod.status("GET", "/healthz", port=port) == 200, f"no threads: a probe on port {port} is answered")
 
         settings = {"SERVICE_DNS_NAME": service, "PEER_PORT": "46000", "CLIENT_PORT": "81", "CLUSTER": "your-app"}
+        settings["GOSSIP_KEY_FILE"] = str(KEY_FILE)
         with Sidecar(f"/proc/{pod.pid}/exe", "127.0.0.2", settings) as peer:
             eventually("no threads: a peer gets the map", lambda: peer.status("GET", "/map/from-pod") == 200)
             peer.request("PUT", "/map/from-peer", "2")

@@ -1,11 +1,13 @@
 """The sidecar of k8s-deploy.yaml in a container, as its application and the kubelet see it."""
 
+import base64
 import contextlib
 import ctypes
 import os
 import socket
 import sys
 import tempfile
+from pathlib import Path
 
 from harness import HANG_LIMIT_SECS, ROOT
 from harness.commands import attempt, run
@@ -14,6 +16,13 @@ from harness.sidecar import Endpoint
 IMAGE = os.environ["TEST_IMAGE"]
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 CLONE_NEWNET = 0x40000000
+
+# Stands for the manifest's Secret, and is removed when the tests end.
+SECRET = tempfile.TemporaryDirectory()
+KEY_FILE = Path(SECRET.name, "gossip.keys")
+KEY_FILE.write_bytes(base64.b64encode(os.urandom(32)))
+KEY_FILE.chmod(0o644)
+KEY_FILE.parent.chmod(0o755)
 
 
 def docker(*arguments):
@@ -80,6 +89,7 @@ class Pod(Endpoint):
         self.name = f"gossip-containers-{os.getpid()}-{ip}"
 
         self.flags = run(sys.executable, ROOT / "tests/scripts/lib/pod.py", self.name, "default", ip).splitlines()
+        self.flags += [f"--volume={SECRET.name}:/etc/gossip:ro"]
         self.flags += [f"--name={self.name}", f"--network={network}", f"--env=SERVICE_DNS_NAME={ip}", *flags]
 
         # As in Kubernetes, the image's own health check is off, unless a case is about it.

@@ -14,6 +14,10 @@ chmod 1777 /tmp
 ln -s /bin/busybox /sbin/modprobe
 modprobe -a virtio_pci virtio_blk
 
+# The Secret of k8s-deploy.yaml.
+mkdir -p /etc/gossip
+head -c 32 /dev/urandom | base64 >/etc/gossip/gossip.keys
+
 ip link set lo up
 echo '127.0.0.1 localhost' >/etc/hosts
 # As on a large node: the machine's own limit for TCP buffers must not protect a container from them.

@@ -53,10 +53,12 @@ pub struct Peers {
 impl Peers {
     pub fn start(group: Group) -> Self {
         let cluster = manifest("--env=CLUSTER=").remove(0);
+        let key_file = manifest("--env=GOSSIP_KEY_FILE=").remove(0);
         let start = |number: u16| {
             Command::new("/bin/gossip-sidecar")
                 .env("SERVICE_DNS_NAME", group.service())
                 .env("CLUSTER", &cluster)
+                .env("GOSSIP_KEY_FILE", &key_file)
                 .env("CLIENT_PORT", (FIRST_CLIENT_PORT + number).to_string())
                 .env("PEER_PORT", (FIRST_OTHER_PEER_PORT + number).to_string())
                 .envs([("MAX_STORE_BYTES", "5MiB"), ("LOG_LEVEL", "error")])
