@@ -1,5 +1,6 @@
 """A user's chart, written for the released library chart, gets the new one instead. With every include and every value that the
 released one offered, it must render all that it did before, apart from the version. Objects and fields may have been added.
+Where a default has changed, the user spells out the released one.
 
 Usage: tests/released/chart.py RELEASED-SOURCE    Needs PyYAML, and `.ci/install helm helm3`. The last line is the verdict:
 "chart: N passed, N failed".
@@ -99,6 +100,11 @@ VALUES = {
             "LOG_LEVEL": "off",
         },
     },
+    "the values of the released page": {
+        "readyService": {"enabled": True},
+        "networkPolicy": {"enabled": False},
+        "podDisruptionBudget": {"enabled": False},
+    },
     "not enabled": {"enabled": False},
     "a ready Service": {"readyService": {"enabled": True}},
     "a ready Service of the user's": {"settings": {"READY_DNS_NAME": "other-ready"}},
@@ -129,6 +135,8 @@ VALUES = {
     "a log in JSON, also from a mirror": {"settings": {"GOSSIP_LOG_FORMAT": "json"}, "mirror": [{"prefix": "nginx/"}]},
     "a test pod with the user's security context": {"helmTest": {"podSpec": {"securityContext": {"runAsUser": 1000}}}},
 }
+
+RELEASED_DEFAULTS = {"readyService": {"enabled": False}, "networkPolicy": {"enabled": True}}
 
 # The group's name is derived from these, each in another way. Another name would start an empty map.
 RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]
@@ -200,8 +208,9 @@ class Chart:
 
 
 def check_rendering(name, helm, release, values):
+    spelt_out = values | {key: default | values.get(key, {}) for key, default in RELEASED_DEFAULTS.items()}
     try:
-        before, after = (chart.render(helm, release, values) for chart in [old_chart, new_chart])
+        before, after = old_chart.render(helm, release, values), new_chart.render(helm, release, spelt_out)
     except ValueError as complaint:
         check(False, f"{helm}: {name}: it is accepted", str(complaint))
         return

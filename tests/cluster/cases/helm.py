@@ -2,16 +2,19 @@
 
 import json
 import shutil
+from pathlib import Path
 
 from case import case
+from cases.backups import CRONJOB, back_up, write_keys
 from cases.installations import create_key, service_uids
 from cases.mirror import check_change_arrives, in_application, mirrored_text
-from cases.snapshots import SIDECAR_GID, provide_volume
+from cases.snapshots import SIDECAR_GID, offer_folder, provide_volume
+from cases.upgrades import check_version
 from group import is_ready, parse_export, sidecar_status
 from harness import ROOT
 from harness.commands import attempt, run
 from harness.pages import block
-from project import yaml_block
+from project import RELEASE, VERSION, yaml_block
 from waits import side_by_side, until
 
 # The example's application is nginx, and this cluster's serves nothing.
@@ -21,8 +24,6 @@ APPLICATION = {
     "livenessProbe": None,
     "readinessProbe": None,
 }
-
-FOR_PRODUCTION = {"podDisruptionBudget": {"enabled": True}}
 
 
 def helm(group, *arguments):
@@ -37,10 +38,9 @@ def add_values(group, values):
 
 
 def create_chart(group, **values):
-    """The manual's lines, and then those of a user for production and for their own application."""
+    """The manual's lines, and then those of a user for their own application."""
     group.leave_install_folder()
     group.shell(block("docs/HELM.md", "helm create"))
-    add_values(group, {"gossip-sidecar": FOR_PRODUCTION})
     add_values(group, APPLICATION | values)
 
     # The test that Helm has made needs kube-proxy, and an image from the internet.
@@ -92,6 +92,80 @@ def the_life_of_a_release(group):
 
     found = mirrored_text(group, group.pods()[0], "allow.conf")
     group.check(found == "goodbye", "a later pod has the file", found)
+
+
+def names_of_policies(group):
+    return [it["metadata"]["name"] for it in group.get("networkpolicies", "apis/networking.k8s.io/v1")]
+
+
+def upgrade_from_the_last_release(group, values):
+    """The user's chart stays as it was made for the last release, with these values beside the image."""
+    group.check_out(RELEASE)
+    create_chart(group)
+    present = group.read("my-shop/values.yaml")
+    group.write("my-shop/values.yaml", present | {"gossip-sidecar": {"image": present["gossip-sidecar"]["image"]} | values})
+
+    create_key(group)
+    upgrade(group, "my-shop")
+    group.set_landmark()
+    check_version(group, RELEASE.version)
+
+    group.check_out()
+    about = group.folder / "my-shop/Chart.yaml"
+    about.write_text(about.read_text().replace(f"version: {RELEASE.version}", f"version: {VERSION}"))
+    helm(group, "dependency", "update", "my-shop")
+
+    upgrade(group, "my-shop")
+    group.await_roll_out()
+    check_version(group, VERSION)
+    group.await_listing()
+    group.check_health("upgraded")
+
+
+def upgrade_with_a_key_and_roll_back(group, values):
+    upgrade_from_the_last_release(group, values)
+    group.check(not names_of_policies(group), "no policy is left beside the key", names_of_policies(group))
+
+    helm(group, "rollback", "my-shop", "--wait")
+    group.await_roll_out()
+    check_version(group, RELEASE.version)
+    group.check_writes("rolled back")
+
+
+def upgrade_without_a_key_and_get_one(group):
+    upgrade_from_the_last_release(group, {"encryption": {"enabled": False}})
+    has_policy = [bool(names_of_policies(group))]
+
+    add_values(group, {"gossip-sidecar": {"encryption": {}}})
+    for step in block("docs/HELM.md", "mode=accept").splitlines():
+        group.shell(step)
+        group.await_roll_out()
+        group.check_health(step.split()[-1])
+        has_policy.append(bool(names_of_policies(group)))
+
+    group.check(has_policy == [True] * 4 + [False], "the policy goes only after the last roll-out", has_policy)
+    stats = group.sidecar("stats").splitlines()
+    group.check("nPlainSyncs=0" in stats, "the last pods have had only encrypted exchanges", stats)
+
+
+if RELEASE:
+    advised = {"readyService": {"enabled": True}, "networkPolicy": {"enabled": False}, "podDisruptionBudget": {"enabled": False}}
+    case("helm-upgrade-defaults", {})(upgrade_with_a_key_and_roll_back)
+    case("helm-upgrade-advised", advised)(upgrade_with_a_key_and_roll_back)
+    case("helm-upgrade-without-key")(upgrade_without_a_key_and_get_one)
+
+
+@case("helm-backup")
+def a_backup_beside_a_release(group):
+    """The application writes nothing, so that the keys can be counted."""
+    create_chart(group, replicaCount=2, image={"repository": "pause", "tag": "1"})
+    offer_folder(group, Path("/var/lib/volumes", group.namespace), group.rack.labels, claim=CRONJOB)
+    create_key(group)
+    upgrade(group, "my-shop")
+    write_keys(group, {"a": "1", "b": "2"})
+
+    group.shell(block("docs/HELM.md", "backup.yaml"))
+    back_up(group, 2)
 
 
 @case("helm-snapshots", dns_cache=True)
@@ -185,9 +259,8 @@ def move(group, when, steps):
 
 @case("helm-from-kustomize")
 def the_move_from_kustomize(group):
-    create_key(group)
-    group.add_component("encryption")
-    group.install_with_ready_service()
+    group.install()
+    group.await_listing()
 
     create_chart(group)
     move(group, "moved to the chart", "--cascade=orphan")
@@ -238,6 +311,7 @@ def another_kind_with_token_and_defaults(group, kind):
     helm(group, "install", "my-shop", "./my-shop", "--wait", f"--set-json=gossip-sidecar={json.dumps(values)}")
     group.await_roll_out()
     helm(group, "test", "my-shop")
+    group.await_listing()
 
     group.sidecar("put", "kept", "yes")
     group.roll_out()
@@ -251,10 +325,12 @@ def another_kind_with_token_and_defaults(group, kind):
     done = group.try_kubectl("exec", name, "-c", "gossip-mirror", "--", "/gossip-sidecar", "del", "kept")
     group.check(done.returncode != 0 and "API_READ_TOKEN_FILE" in done.stderr, "the mirror's token cannot write", done.stderr)
 
+    until("the budget to allow an eviction", lambda: group.evict(group.pods()[0]))
+
 
 def add_cron_job(group):
     """The supplied Job, turned into a CronJob as the manual says. It has run once."""
-    job = group.read("gossip-sidecar/deploy/encryption/job.yaml")
+    job = group.read("gossip-sidecar/deploy/job.yaml")
     spec = {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": job["spec"]}}
     group.create(job | {"kind": "CronJob", "spec": spec})
 
