@@ -15,6 +15,7 @@ import writes
 import yaml
 from harness import ROOT
 from harness.commands import attempt, output_of, run
+from harness.pages import block
 from waits import until
 
 FURTHER_WRITES = 5
@@ -54,7 +55,7 @@ def parse_export(text):
 
 
 class Group:
-    """At first the folder holds the example's deployment.yaml and a kustomization without encryption. This repository lies beside it."""
+    """At first the folder holds the example's deployment.yaml and a kustomization with the sidecar. This repository lies beside it."""
 
     def __init__(self, case, namespace, rack):
         self.case = case
@@ -84,7 +85,7 @@ class Group:
         shutil.copy(ROOT / "deploy/example/deployment.yaml", self.folder)
 
         self.write("kustomization.yaml", {"resources": ["deployment.yaml"], "images": [IMAGE]})
-        self.customize(components=["../gossip-sidecar/deploy/component"])
+        self.list_components("sidecar", "budget")
         self.edit(lambda _, pod: pod.update(rack.placement))
 
         kubeconfig = top / "kubeconfig.yaml"
@@ -116,6 +117,9 @@ class Group:
 
     def customize(self, **fields):
         self.write("kustomization.yaml", self.read("kustomization.yaml") | fields)
+
+    def list_components(self, *folders):
+        self.customize(components=[f"../gossip-sidecar/deploy/{it}" for it in folders])
 
     def add_component(self, folder):
         self.customize(components=[*self.read("kustomization.yaml")["components"], f"../gossip-sidecar/deploy/{folder}"])
@@ -205,21 +209,28 @@ class Group:
         return self.rack.dns.look_up(f"{self.service}.{self.namespace}.svc.{self.rack.dns.domain}")
 
     def listed_as_ready(self):
-        """The addresses that DNS gives for the Service of deploy/ready."""
+        """The addresses that DNS gives for the ready Service."""
         return self.rack.dns.look_up(f"{self.ready_service}.{self.namespace}.svc.{self.rack.dns.domain}").addresses
 
     # --- steps ---
+
+    def create_key(self):
+        """With the README's command. The Secret has the name of the gossip Service."""
+        self.shell(block("README.md", "kubectl create secret").replace("my-shop-gossip", self.service))
 
     def apply(self, *flags, source="--kustomize=."):
         self.kubectl("apply", source, *flags)
         self.await_roll_out()
 
     def install(self, *flags, **source):
+        """Creates the key too, unless the case has done so."""
+        if not self.get(f"secrets?fieldSelector=metadata.name={self.service}"):
+            self.create_key()
+
         self.apply(*flags, **source)
         self.set_landmark()
 
     def install_with_ready_service(self):
-        self.add_component("ready")
         self.install()
         self.await_listing()
 

@@ -28,5 +28,5 @@ def cure(words):
 
 
 def commands_in_head(path):
-    """The kubectl commands that a manifest's opening comment lists."""
-    return "\n".join(re.findall(r"^# {1,3}(kubectl .*)", (ROOT / path).read_text(), re.MULTILINE))
+    """The commands that a manifest's opening comment lists, including the one that creates the key."""
+    return "\n".join(re.findall(r"^# {1,3}((?:head|kubectl) .*)", (ROOT / path).read_text(), re.MULTILINE))

@@ -5,24 +5,20 @@ import re
 import logs
 import yaml
 from case import case
-from harness import ROOT
 from harness.pages import block
 from project import commands_in_head, yaml_block
 from waits import until
 
 
 def create_key(group):
-    group.shell(block("README.md", "kubectl create secret"))
+    group.create_key()
 
 
 def follow_readme(group):
-    """Creates the key, and writes the README's kustomization, with the components that it advises for production."""
+    """Creates the key, and writes the README's kustomization."""
     create_key(group)
     group.give_application_own_folder()
     group.write("kustomization.yaml", yaml_block("README.md", "components:"))
-
-    for name in re.findall(r"\| the component \[`(\S+)`\]", (ROOT / "README.md").read_text()):
-        group.add_component(name)
 
 
 @case("k8s-deploy", ci=True)
@@ -140,7 +136,6 @@ def a_blue_green_change_keeps_the_map_and_the_services(group):
         return sorted(pod["metadata"]["labels"]["track"] for pod in group.pods())
 
     group.set_replicas(2)
-    group.add_component("ready")
     group.give_application_own_folder()
     write_blue_and_green(group)
 
@@ -162,8 +157,6 @@ def a_blue_green_change_keeps_the_map_and_the_services(group):
 
 @case("two-deployments")
 def a_second_deployment_joins_the_group(group):
-    create_key(group)
-    group.add_component("encryption")
     group.install_with_ready_service()
 
     def become_worker(deployment, _):
