@@ -216,7 +216,7 @@ class Group:
 
     def create_key(self):
         """With the README's command. The Secret has the name of the gossip Service."""
-        self.shell(block("README.md", "kubectl create secret").replace("my-shop-gossip", self.service))
+        self.shell(block("README.md", "secret generic my-shop-gossip").replace("my-shop-gossip", self.service))
 
     def apply(self, *flags, source="--kustomize=."):
         self.kubectl("apply", source, *flags)
