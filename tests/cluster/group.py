@@ -98,13 +98,14 @@ class Group:
     # --- files ---
 
     def check_out(self, release=None):
-        """Puts the manifests of the last release, or the present ones, in the repository's place."""
+        """Puts the manifests and pages of the last release, or the present manifests, in the repository's place."""
         shutil.rmtree(self.repository, ignore_errors=True)
         self.repository.mkdir()
 
         if release:
             archive = self.repository / "manifests.tar"
-            run("git", "-c", "safe.directory=*", "archive", f"--output={archive}", release.commit, "deploy", "k8s-deploy.yaml", cwd=ROOT)
+            paths = ["deploy", "k8s-deploy.yaml", "README.md", "docs"]
+            run("git", "-c", "safe.directory=*", "archive", f"--output={archive}", release.commit, *paths, cwd=ROOT)
             run("tar", "--extract", f"--file={archive}", cwd=self.repository)
         else:
             run("cp", "--recursive", ROOT / "deploy", ROOT / "k8s-deploy.yaml", ROOT / "Dockerfile.scratch", self.repository)
@@ -146,6 +147,17 @@ class Group:
 
     def set_replicas(self, count):
         self.edit(lambda deployment, _: deployment["spec"].update(replicas=count))
+
+    def become_daemonset(self):
+        """With Kubernetes' default strategy, which stops the old pod on a node before it starts the new one."""
+
+        def change(workload, _):
+            workload["kind"] = "DaemonSet"
+            del workload["spec"]["replicas"]
+
+        self.edit(change)
+        self.workload = "daemonset/my-shop"
+        self.list_components("daemonset/sidecar")
 
     def start_new_pods_at_once(self):
         """So that even a busy machine ends a roll-out before the DNS cache expires."""
@@ -214,17 +226,17 @@ class Group:
 
     # --- steps ---
 
-    def create_key(self):
-        """With the README's command. The Secret has the name of the gossip Service."""
-        self.shell(block("README.md", "secret generic my-shop-gossip").replace("my-shop-gossip", self.service))
+    def create_key(self, secret=None):
+        """With the README's command. By default the Secret has the name of the gossip Service."""
+        self.shell(block("README.md", "secret generic my-shop-gossip").replace("my-shop-gossip", secret or self.service))
 
     def apply(self, *flags, source="--kustomize=."):
         self.kubectl("apply", source, *flags)
         self.await_roll_out()
 
     def install(self, *flags, **source):
-        """Creates the key too, unless the case has done so."""
-        if not self.get(f"secrets?fieldSelector=metadata.name={self.service}"):
+        """Creates the key too, unless the case has created a Secret."""
+        if not self.get("secrets?fieldSelector=type=Opaque"):
             self.create_key()
 
         self.apply(*flags, **source)
@@ -261,11 +273,11 @@ class Group:
         self.kubectl("rollout", "undo", self.workload)
         self.await_roll_out()
 
-    def await_further_writes(self):
+    def await_further_writes(self, pods=None):
         def count(name):
             return len(writes.acknowledged(self.namespace, name))
 
-        names = [pod["metadata"]["name"] for pod in self.pods()]
+        names = [pod["metadata"]["name"] for pod in pods or self.pods()]
         goals = {name: count(name) + FURTHER_WRITES for name in names}
         until("further writes in every pod", lambda: all(count(name) >= goal for name, goal in goals.items()))
 
@@ -292,12 +304,12 @@ class Group:
         waits = re.findall(r"ready after (\d+) ms", "\n".join(logs.lines(self.namespace)))
         return max(map(int, waits)) / 1000
 
-    def check_writes(self, when):
-        """Every pod has every write that was ever acknowledged in this namespace, and none from another."""
-        self.await_further_writes()
+    def check_writes(self, when, pods=None):
+        """Every pod, or each of these, has every write that was ever acknowledged in this namespace, and none from another."""
+        self.await_further_writes(pods)
         acknowledged = {it for it in writes.acknowledged(self.namespace).items() if it[0] not in self.forfeited}
 
-        pods = self.pods()
+        pods = pods or self.pods()
         maps = []
 
         def have_everything():

@@ -7,12 +7,13 @@ import writes
 import yaml
 from case import case
 from cases.changes import await_fresh_answer
-from cases.existing_workloads import JOB
+from cases.existing_workloads import JOB, add_to_application, check_budget_is_refused
 from cases.installations import follow_readme, label_pods, write_blue_and_green
 from cases.surroundings import end_job_with_groups_label
 from group import addresses, parse_export
 from harness import ROOT
 from harness.pages import block
+from project import yaml_block
 from waits import until
 
 REPLICAS = {"my-shop": 2, "my-worker": 1}
@@ -98,10 +99,24 @@ def back_up(group):
     return parse_export(group.kubectl("logs", f"job/{job['metadata']['name']}", "-c", program["name"]))
 
 
+def give_database_a_budget(group):
+    spec = {"maxUnavailable": 1, "selector": {"matchLabels": {"app": "database"}}}
+    budget = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "database"}, "spec": spec}
+    add_to_application(group, budget)
+    check_budget_is_refused(group)
+
+    budget["metadata"] |= yaml_block("docs/KUBERNETES.md", "gossip-sidecar/covers")
+    add_to_application(group, budget)
+
+
 @case("application", ci=True, dns_cache=True, nodes=1, domain="edge.example")
 def the_readme_for_a_whole_application_in_another_domain(group):
     database = prepare(group)
+    give_database_a_budget(group)
     install(group)
+
+    budgets = [it["metadata"]["name"] for it in group.get("poddisruptionbudgets", "apis/policy/v1")]
+    group.check(budgets == ["database", "my-shop-gossip"], "with the manual's label, both budgets are kept", budgets)
 
     usual = group.rack.dns.look_up(f"{group.service}.{group.namespace}.svc.cluster.local").addresses
     group.check(not usual, "DNS does not know the name that the manifests give", usual)

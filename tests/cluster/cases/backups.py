@@ -23,6 +23,14 @@ RESTRICTED = {
     "seccompProfile": {"type": "RuntimeDefault"},
 }
 
+# As a quota might ask for, and with less patience.
+CRAMPED_BACKUP = """
+kind: CronJob
+metadata: {name: any}
+spec: {jobTemplate: {spec: {template: {spec: {initContainers: [
+  {name: gossip-sidecar, env: [{name: MAX_STORE_BYTES, value: 4MiB}, {name: READY_TIMEOUT, value: 10s}]}]}}}}}
+"""
+
 
 def make_quiet_and_restricted(_, pod):
     """An application that writes nothing, so that whole maps can be compared."""
@@ -126,11 +134,9 @@ def check_removal(group):
 
 
 @case("backup-larger-map")
-def a_larger_map_needs_the_patch_of_the_cronjob_too(group):
-    larger = yaml_block("docs/KUBERNETES.md", "MAX_STORE_BYTES")
-    for_group, for_backup = larger
-    impatient = for_backup | {"patch": for_backup["patch"].replace("MAX_STORE_BYTES, value: 16Mi", "READY_TIMEOUT, value: 10s")}
-    install(group, [for_group, impatient])
+def a_larger_map_needs_only_the_groups_patch(group):
+    [larger] = yaml_block("docs/KUBERNETES.md", "MAX_STORE_BYTES")
+    install(group, [larger, {"target": {"kind": "CronJob"}, "patch": CRAMPED_BACKUP}])
 
     said, failed = fail_to_back_up(group)
     group.check("map is empty" in said and len(failed) == 1, "the backup of an empty map fails, and is not tried again", said)
@@ -141,7 +147,7 @@ def a_larger_map_needs_the_patch_of_the_cronjob_too(group):
     group.check(re.search("does not fit.*MAX_STORE_BYTES", said), "a backup that is too small says so", said)
     group.check(len(failed) == 3, "and the pods of its three tries stay, with their logs", [it["metadata"]["name"] for it in failed])
 
-    group.customize(patches=larger)
+    group.customize(patches=[larger])
     group.apply()
     name = back_up(group, len(keys))
 

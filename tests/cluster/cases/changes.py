@@ -102,13 +102,13 @@ def evict_every_pod(group):
 def roll_out_another_kind(group, workload):
     kind, name = workload.split("/")
     group.workload = workload
-    group.service = f"{name}-gossip"
+    group.service, group.ready_service = f"{name}-gossip", f"{name}-ready"
 
     # The cluster provisions no volumes.
     claims = ["/spec/volumeClaimTemplates", "/spec/template/spec/containers/0/volumeMounts"]
     patches = [{"target": {"kind": "StatefulSet"}, "patch": json.dumps([{"op": "remove", "path": path} for path in claims])}]
     group.write("kustomization.yaml", {"resources": [f"../gossip-sidecar/deploy/example/{kind}"], "patches": patches})
-    group.install()
+    group.install_with_ready_service()
 
     behind_the_cache(group, "a roll-out", group.roll_out)
 
@@ -116,6 +116,11 @@ def roll_out_another_kind(group, workload):
 @case("equal-names", dns_cache=True)
 def equal_names_in_two_namespaces(group):
     groups = [group, Group(group.case, group.case.namespaces[1], group.rack)]
+
+    # With different keys, the groups could not mix in any case.
+    group.create_key()
+    [secret] = group.get("secrets")
+    groups[1].create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": group.service}, "data": secret["data"]})
 
     def live(one):
         one.set_replicas(2)

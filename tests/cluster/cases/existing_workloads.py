@@ -1,4 +1,4 @@
-"""The README's install in a workload that has its own NetworkPolicy and PodDisruptionBudget, and the way there from the old install.
+"""The README's install in a workload that has its own NetworkPolicy and PodDisruptionBudget.
 
 This cluster stores network policies, but does not enforce them. So the cases check what the policies say.
 """
@@ -18,7 +18,7 @@ from harness.pages import block
 from project import yaml_block
 from waits import until
 
-JOB = "deploy/encryption/job.yaml"
+JOB = "deploy/job.yaml"
 REPLACEMENT_START_SECS = 10
 
 OWN_OBJECTS = """
@@ -36,25 +36,39 @@ spec: {minAvailable: 2, selector: {matchLabels: {LABEL: my-shop}}}
 """
 
 
-def add_own_objects(group, label):
-    group.create(*yaml.safe_load_all(OWN_OBJECTS.replace("LABEL", label)))
+def own_objects(label):
+    return yaml.safe_load_all(OWN_OBJECTS.replace("LABEL", label))
 
 
 def with_line_for_policy(text):
     return re.sub(r"# (?=allowPeers:)", "", text)
 
 
-def install_with_kustomize(group):
-    add_own_objects(group, "app")
+def add_to_application(group, *objects):
+    group.write("../my-shop/own.yaml", *objects)
+    group.write("../my-shop/kustomization.yaml", {"resources": ["deployment.yaml", "own.yaml"]})
 
+
+def check_budget_is_refused(group):
+    refusal = group.try_kubectl("apply", "-k", ".").stderr
+    group.check("You have a PodDisruptionBudget already" in refusal, "beside another budget, the README's block fails the build", refusal)
+    group.check(not group.pods(), "and nothing is applied", group.pods())
+
+
+def install_with_kustomize(group):
     group.give_application_own_folder()
-    group.write("kustomization.yaml", yaml_block("README.md", "components:"))
+    add_to_application(group, *own_objects("app"))
+    kustomization = yaml_block("README.md", "components:")
+    group.write("kustomization.yaml", kustomization)
+    check_budget_is_refused(group)
+
+    group.customize(components=[it for it in kustomization["components"] if not it.endswith("/budget")])
     group.add_component("allow-peers")
     group.paste(block("README.md", "kubectl apply -k"))
 
 
 def install_with_helm(group):
-    add_own_objects(group, "app.kubernetes.io/name")
+    group.create(*own_objects("app.kubernetes.io/name"))
 
     patch = group.repository / "deploy/example/helm.patch"
     patch.write_text(with_line_for_policy(patch.read_text()))
@@ -117,7 +131,7 @@ def the_readme_does_no_harm(group, install):
     check_added_policy(group)
 
     drain_a_node(group)
-    run_guest_job(group, JOB)
+    run_guest_job(group)
 
     delete_all_pods(group)
     check_service_after_a_change(group)
@@ -152,28 +166,6 @@ def a_job_that_the_group_refuses_fails(group):
 
     refusals = [line for line in logs.lines(group.namespace, "my-shop-publish-*") if "refuse" in line]
     group.check(refusals, "the Job has failed, and its sidecar has said why", "no line speaks of a refusal")
-
-
-@case("move-to-sidecar")
-def a_running_group_with_a_suffix_and_without_a_key_moves_in_place(group):
-    group.customize(nameSuffix="-eu")
-    group.workload, group.service, group.ready_service = "deployment/my-shop-eu", "my-shop-gossip-eu", "my-shop-ready-eu"
-    group.install_with_ready_service()
-
-    create_key(group)
-    group.add_component("encryption")
-    for mode in ["accept", "send", "require"]:
-        group.customize(patches=yaml.safe_load(block("docs/ENCRYPTION.md", "value: accept").replace("accept", mode)))
-        group.apply()
-        group.check(list(policies(group)) == [group.service], f"in the mode {mode}, the old policy is there", policies(group))
-
-    group.customize(patches=[], **yaml_block("docs/UPGRADING.md", "components:"))
-    group.apply()
-    group.shell(block("docs/UPGRADING.md", "kubectl delete networkpolicy").splitlines()[0].replace("my-shop-gossip", group.service))
-
-    group.check(not policies(group), "the old policy is gone", policies(group))
-    group.check_health("moved")
-    until("an eviction", lambda: group.evict(group.pods()[0]))
 
 
 @case("reinstall", dns_cache=True)

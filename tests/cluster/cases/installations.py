@@ -38,6 +38,7 @@ def the_marked_blocks_in_a_chart(group):
     parts = re.split(r"(# ---- BEGIN.*?# ---- END)", (group.repository / "deploy/plain.yaml").read_text(), flags=re.DOTALL)
     parts[::2] = [part.replace("app: my-shop", "app.kubernetes.io/instance: release") for part in parts[::2]]
 
+    group.shell(commands_in_head("deploy/plain.yaml"))
     group.create(*yaml.safe_load_all("".join(parts)))
     group.await_roll_out()
     labels = group.pods()[0]["metadata"]["labels"]
@@ -61,8 +62,8 @@ def injection_by_label(group):
 
     group.shell(f"sed s/GROUP/my-shop/ {group.repository}/deploy/injection/group.yaml | kubectl apply -f -")
     group.edit(lambda deployment, _: deployment["spec"]["template"]["metadata"]["labels"].update({"gossip-sidecar/group": "my-shop"}))
-    group.customize(components=[])
-    group.install()
+    group.list_components()
+    group.install_with_ready_service()
 
     group.roll_out()
     group.check_health("a roll-out")
@@ -77,7 +78,7 @@ def a_deployment_that_names_its_namespace(group):
     group.kubectl("config", "set-context", "elsewhere", "--cluster=test", "--user=admin", f"--namespace={elsewhere}")
     group.install("--context=elsewhere")
 
-    astray = group.kubectl("get", "service,poddisruptionbudget,networkpolicy", "--context=elsewhere", "--output=name")
+    astray = group.kubectl("get", "service,poddisruptionbudget", "--context=elsewhere", "--output=name")
     group.check(not astray, "nothing lands in the context's namespace", astray)
     group.check_health("installed")
 

@@ -47,14 +47,18 @@ def undo_at_once(group):
 
 
 def drain_the_only_node(group, replicas):
-    """The other node takes the replacements only after the five seconds of an ordinary hand-over."""
+    """The other node takes the first replacement only after the five seconds of an ordinary hand-over."""
     first, second = (node.name for node in group.rack.nodes)
     group.kubectl("cordon", first)
-    for pod in group.pods():
-        until("the eviction", lambda pod=pod: group.evict(pod))
+    evicted, *others = group.pods()
+    until("the first eviction", lambda: group.evict(evicted))
 
     time.sleep(REPLACEMENT_START_SECS)
+    if others:
+        group.check(not group.evict(others[0]), "until the replacement runs, the budget keeps the other pods")
+
     group.kubectl("uncordon", second)
+    group.kubectl("drain", first, "--timeout=4m")
     group.await_ready_pods(replicas)
 
 

@@ -1,53 +1,20 @@
-"""Pods are replaced while the new ones cannot reach the old ones. With deploy/ready that stalls; without, `check` owns up to the loss."""
+"""Pods are replaced while the new ones cannot reach the old ones. That stalls; without the ready Service, `check` owns up to the loss."""
 
 import concurrent.futures
 
 import writes
 import yaml
 from case import case
-from group import Group, addresses, is_ready, is_terminating, sidecar_age_secs
+from cases.surroundings import patch_sidecar
+from group import Group, addresses, sidecar_age_secs
+from stalls import await_stall, check_replaced, check_roll_out_goes_on, check_serving
 from waits import side_by_side, until
-
-# Longer than a pod waits without deploy/ready, and than the startup probe allows for without it.
-STALL_SECS = 70
 
 # How long a Job runs beside a stalled roll-out: longer than any wait of its sidecar for the map.
 JOB_SECS = 60
 
 # By how much two first starts may differ: the look-ups of a starting pod, and the pods themselves, do not come at the same moment.
 START_TOLERANCE_SECS = 5
-
-
-def uids(pods):
-    return {pod["metadata"]["uid"] for pod in pods}
-
-
-def await_stall(group, old_pods):
-    """Returns the new pod, once it has waited for long enough or has become ready."""
-
-    def tried_pod():
-        new_pods = [pod for pod in group.pods() if pod["metadata"]["uid"] not in uids(old_pods)]
-        return next((pod for pod in new_pods if is_ready(pod) or sidecar_age_secs(pod) > STALL_SECS), None)
-
-    pod = until("a new pod to wait", tried_pod)
-    group.check(not is_ready(pod), f"the new pod is not ready after {STALL_SECS} s", "it is")
-    return pod
-
-
-def check_serving(group, old_pods, count):
-    serving = [pod for pod in group.pods() if is_ready(pod) and not is_terminating(pod)]
-    group.check(len(uids(serving) & uids(old_pods)) == count, f"{count} old pods are still serving", addresses(serving))
-
-
-def check_replaced(group, old_pods):
-    remaining = uids(group.pods()) & uids(old_pods)
-    group.check(not remaining, "all pods have been replaced", remaining)
-
-
-def check_roll_out_goes_on(group, old_pods, when):
-    group.await_roll_out()
-    check_replaced(group, old_pods)
-    group.check_recovery(when)
 
 
 # --- DNS is down ---
@@ -166,7 +133,12 @@ def a_job_does_not_release_a_stalled_roll_out(group):
     check_roll_out_goes_on(group, old_pods, "the route is back")
 
 
-# --- the same without deploy/ready ---
+# --- the same without the ready Service ---
+
+
+def ignore_ready_service(group):
+    """Like a group that has only replaced the image of k8s-gossipcar."""
+    patch_sidecar(group, env=[{"name": "READY_DNS_NAME", "value": ""}])
 
 
 def check_loss_is_reported(group, old_pods):
@@ -193,6 +165,7 @@ def check_loss_is_reported(group, old_pods):
 
 @case("afterwards-dns", dns_cache=True, nodes=2)
 def check_reports_a_roll_out_without_dns(group):
+    ignore_ready_service(group)
     group.install()
     old_pods = group.pods()
 
@@ -206,6 +179,7 @@ def check_reports_a_roll_out_without_dns(group):
 @case("afterwards-drain", dns_cache=True, nodes=2)
 def check_reports_a_drain_without_a_route(group):
     first, second = group.rack.nodes
+    ignore_ready_service(group)
     install_on_first_node(group, group.install)
     old_pods = group.pods()
 
@@ -223,13 +197,13 @@ def check_reports_a_drain_without_a_route(group):
 @case("first-start-cached", dns_cache=True)
 def a_first_start_is_no_slower_and_no_problem(group):
     plain = Group(group.case, group.case.namespaces[1], group.rack)
-    group.add_component("ready")
+    ignore_ready_service(plain)
 
     side_by_side(Group.install, [group, plain])
 
-    group.check_health("with deploy/ready")
+    group.check_health("with the ready Service")
     plain.check_health("without it")
 
     waited, usual = group.longest_wait_secs(), plain.longest_wait_secs()
-    text = f"the sidecars waited {waited:.1f} s with deploy/ready, and {usual:.1f} s without"
+    text = f"the sidecars waited {waited:.1f} s with the ready Service, and {usual:.1f} s without"
     group.check(waited <= usual + START_TOLERANCE_SECS, text, "that is slower")

@@ -13,7 +13,7 @@ from harness.pages import block, blocks
 from project import yaml_block
 from waits import until
 
-STEPS = ["docker build", "kubectl create secret", "kubectl apply -k", "put greeting"]
+STEPS = ["docker build", "secret generic my-shop-gossip", "kubectl apply -k", "put greeting"]
 
 # Nothing can be pulled here, so the nodes have the image already. The reader's machine may be unable to run that image.
 MOCK_DOCKER = """docker() {

@@ -132,6 +132,7 @@ def offer_folder(group, folder, node_labels, claim="my-shop-gossip"):
 def scale_to_zero_on_a_claim(group):
     group.add_component("snapshots/claim")
     provide_volume(group)
+    group.create_key()
     group.apply()
 
     reports = group.failures_of("check")

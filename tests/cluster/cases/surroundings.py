@@ -3,15 +3,16 @@
 import json
 
 import cluster
+import writes
 import yaml
 from case import case
-from cases.installations import create_key
 from cases.mirror import add_mirror, check_change_arrives
 from daemons import Daemon
 from group import sidecar_age_secs, sidecar_status
 from harness.pages import block
 from harness.sidecar import request
 from project import commands_in_head, cure, yaml_block
+from stalls import await_stall, check_serving
 from waits import until
 
 # The annotations by which a mesh learns which inbound and outbound ports to skip.
@@ -30,8 +31,8 @@ def patch_sidecar(group, **fields):
     group.customize(patches=[patch | {"patch": yaml.safe_dump(body)}])
 
 
-def run_guest_job(group, path="deploy/job.yaml"):
-    group.shell(f"cd {group.repository}\n" + commands_in_head(path))
+def run_guest_job(group):
+    group.shell(f"cd {group.repository}\n" + commands_in_head("deploy/job.yaml"))
     for pod in group.pods():
         value = group.sidecar("get", "flags/new-shop", "--wait", "60s", pod=pod)
         group.check(value == "on", "the Job's write has arrived", value)
@@ -108,15 +109,10 @@ def inject_mock_mesh(group, annotations):
     group.customize(patches=[*group.read("kustomization.yaml").get("patches", []), {"target": {"kind": "Deployment"}, "patch": injection}])
 
 
-def add_mesh_component(group):
-    create_key(group)
-    group.customize(components=[f"../gossip-sidecar/deploy/{it}" for it in ["sidecar", "mesh"]])
-
-
 @case("mesh-istio", ISTIO, ci=True)
 @case("mesh-linkerd", LINKERD)
 def a_roll_out_in_a_mesh(group, annotations):
-    add_mesh_component(group)
+    group.add_component("mesh")
     if annotations == ISTIO:
         group.customize(patches=yaml_block("deploy/README.md", "livenessProbe: null"))
     inject_mock_mesh(group, annotations)
@@ -134,7 +130,8 @@ def istio_and_an_init_container_that_takes_its_time(group):
         pod["initContainers"][0]["command"] = ["sh", "-c", "until /client --server localhost:4747 get migrated; do sleep 1; done"]
 
     group.edit(migrate_until_told)
-    add_mesh_component(group)
+    group.create_key()
+    group.add_component("mesh")
     inject_mock_mesh(group, ISTIO)
     group.kubectl("apply", "-k", ".")
 
@@ -158,12 +155,13 @@ def istio_and_an_init_container_that_takes_its_time(group):
 @case("mesh-without-component")
 def the_mock_mesh_does_its_harm(group):
     group.set_replicas(1)
-    inject_mock_mesh(group, ISTIO)
-    group.install()
+    group.install_with_ready_service()
+    old_pods = group.pods()
 
-    group.roll_out()
-    latecomers = until("the new application", group.latecomers)
-    group.check(not any(latecomers.values()), "the new application starts without the map", latecomers)
+    inject_mock_mesh(group, LINKERD)
+    group.kubectl("apply", "-k", ".")
+    await_stall(group, old_pods)
+    check_serving(group, old_pods, 1)
 
 
 def scrape_job(group, endpoint):
@@ -216,21 +214,16 @@ def a_pod_in_the_nodes_network(group):
         pod["hostNetwork"] = True
 
     group.edit(use_host_network)
+    group.create_key()
+    group.kubectl("apply", "-k", ".")
+    until("the sidecar to start", lambda: any(map(sidecar_age_secs, group.pods())))
 
-    # Without an application, whose writes would be lost with the only pod.
-    idle = [
-        {"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "pause:1"},
-        {"op": "add", "path": "/spec/template/spec/terminationGracePeriodSeconds", "value": 1},
-    ]
-    group.customize(patches=[{"target": {"kind": "Deployment"}, "patch": json.dumps(idle)}])
-    group.apply()
-
-    # `keys_missing` fails the check sooner.
+    # `held_back` fails the check sooner.
     until("`check` to report DNS", lambda: "dns_failing" in group.try_sidecar("check").stdout)
     done = group.try_sidecar("check")
     group.check(done.returncode == 1 and group.service in done.stdout, "without the cure, `check` reports the Service's name", done.stdout)
+    group.check(not writes.writers(group.namespace), "and the application has not started", "it has")
 
-    group.customize(patches=[])
     group.edit(lambda _, pod: pod.update(yaml.safe_load(cure("dnsPolicy:"))))
     group.install()
     run_guest_job(group)
@@ -266,8 +259,6 @@ def a_user_that_the_cluster_assigns(group):
     assigned = {"runAsUser": 1000680000, "runAsGroup": 0, "fsGroup": 1000680000}
     group.edit(lambda _, pod: pod.update(securityContext=assigned))
 
-    create_key(group)
-    group.add_component("encryption")
     group.add_component("snapshots")
     add_mirror(group)
     group.customize(patches=yaml.safe_load(block("deploy/README.md", "runAsUser: null").replace("# - ", "- ")))
@@ -283,6 +274,7 @@ def a_user_that_the_cluster_assigns(group):
 def a_name_with_a_dot(group):
     group.edit(lambda deployment, _: deployment["metadata"].update(name="my-shop.v2"))
     group.workload = "deployment/my-shop.v2"
+    group.create_key("my-shop.v2-gossip")
 
     refusal = group.try_kubectl("apply", "-k", ".", "--dry-run=server").stderr
     group.check("a DNS-1035 label must consist of" in refusal, "without the cure the Service is refused", refusal)
@@ -306,7 +298,8 @@ def an_overlay_that_empties_metrics_bind(group):
 def the_manuals_patch_on_a_statefulset(group):
     group.edit(lambda deployment, _: deployment.update(kind="StatefulSet"))
     group.workload = "statefulset/my-shop"
-    group.customize(components=["../gossip-sidecar/deploy/statefulset"], patches=yaml_block("docs/KUBERNETES.md", "DEFAULTS_DIR"))
+    group.list_components("statefulset/sidecar", "budget")
+    group.customize(patches=yaml_block("docs/KUBERNETES.md", "DEFAULTS_DIR"))
     group.kubectl("create", "configmap", "my-shop-flags", "--from-literal=new-shop=off")
     group.install()
 
