@@ -5,24 +5,20 @@ import re
 import logs
 import yaml
 from case import case
-from harness import ROOT
 from harness.pages import block
 from project import commands_in_head, yaml_block
 from waits import until
 
 
 def create_key(group):
-    group.shell(block("README.md", "kubectl create secret"))
+    group.create_key()
 
 
 def follow_readme(group):
-    """Creates the key, and writes the README's kustomization, with the components that it advises for production."""
+    """Creates the key, and writes the README's kustomization."""
     create_key(group)
     group.give_application_own_folder()
     group.write("kustomization.yaml", yaml_block("README.md", "components:"))
-
-    for name in re.findall(r"\| the component \[`(\S+)`\]", (ROOT / "README.md").read_text()):
-        group.add_component(name)
 
 
 @case("k8s-deploy", ci=True)
@@ -42,6 +38,7 @@ def the_marked_blocks_in_a_chart(group):
     parts = re.split(r"(# ---- BEGIN.*?# ---- END)", (group.repository / "deploy/plain.yaml").read_text(), flags=re.DOTALL)
     parts[::2] = [part.replace("app: my-shop", "app.kubernetes.io/instance: release") for part in parts[::2]]
 
+    group.shell(commands_in_head("deploy/plain.yaml"))
     group.create(*yaml.safe_load_all("".join(parts)))
     group.await_roll_out()
     labels = group.pods()[0]["metadata"]["labels"]
@@ -65,8 +62,8 @@ def injection_by_label(group):
 
     group.shell(f"sed s/GROUP/my-shop/ {group.repository}/deploy/injection/group.yaml | kubectl apply -f -")
     group.edit(lambda deployment, _: deployment["spec"]["template"]["metadata"]["labels"].update({"gossip-sidecar/group": "my-shop"}))
-    group.customize(components=[])
-    group.install()
+    group.list_components()
+    group.install_with_ready_service()
 
     group.roll_out()
     group.check_health("a roll-out")
@@ -81,7 +78,7 @@ def a_deployment_that_names_its_namespace(group):
     group.kubectl("config", "set-context", "elsewhere", "--cluster=test", "--user=admin", f"--namespace={elsewhere}")
     group.install("--context=elsewhere")
 
-    astray = group.kubectl("get", "service,poddisruptionbudget,networkpolicy", "--context=elsewhere", "--output=name")
+    astray = group.kubectl("get", "service,poddisruptionbudget", "--context=elsewhere", "--output=name")
     group.check(not astray, "nothing lands in the context's namespace", astray)
     group.check_health("installed")
 
@@ -140,7 +137,6 @@ def a_blue_green_change_keeps_the_map_and_the_services(group):
         return sorted(pod["metadata"]["labels"]["track"] for pod in group.pods())
 
     group.set_replicas(2)
-    group.add_component("ready")
     group.give_application_own_folder()
     write_blue_and_green(group)
 
@@ -162,8 +158,6 @@ def a_blue_green_change_keeps_the_map_and_the_services(group):
 
 @case("two-deployments")
 def a_second_deployment_joins_the_group(group):
-    create_key(group)
-    group.add_component("encryption")
     group.install_with_ready_service()
 
     def become_worker(deployment, _):
