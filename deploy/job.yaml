@@ -1,4 +1,5 @@
-# A Job that writes to the map of the group my-shop, with the key in that group's Secret. The same spec works as the jobTemplate of a CronJob.
+# A Job that writes to the map of the group my-shop, with the key in that group's Secret. The same spec works as the jobTemplate of a
+# CronJob.
 #
 #   kubectl apply -f deploy/job.yaml    # with your image, and your group in place of my-shop
 #   kubectl wait --for=condition=complete job/my-shop-publish --timeout=180s
