@@ -170,8 +170,7 @@ fn the_version_is_the_same_everywhere() {
     for file in [
         "k8s-deploy.yaml",
         "deploy/backup/backup.yaml",
-        "deploy/component/core/sidecar.yaml",
-        "deploy/encryption/job.yaml",
+        "deploy/internal/install/sidecar.yaml",
         "deploy/example/kustomization.yaml",
         "deploy/example/helm.patch",
         "deploy/example/helmrelease.yaml",

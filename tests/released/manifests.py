@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 import yaml
+from gone_paths import add_stand_ins
 from harness import HANG_LIMIT_SECS
 from harness.report import check
 from sidecar import FILES, NET, Sidecar, comes_true, compare, finish, run
@@ -63,7 +64,6 @@ PATHS = [
     "injection/group.yaml",
     "injection/policy.yaml",
     "monitoring/podmonitor.yaml",
-    "../k8s-deploy.yaml",
 ]
 
 
@@ -89,6 +89,8 @@ def load(tree):
     deploy = Path(tempfile.mkdtemp(dir=FILES))
     shutil.copytree(tree / "deploy", deploy, dirs_exist_ok=True)
     shutil.copytree(OLD / "deploy/example", deploy / "example", dirs_exist_ok=True)
+    if tree != OLD:
+        add_stand_ins(OLD / "deploy", deploy)
     folders = [str(it.parent.relative_to(OLD / "deploy")) for it in sorted(OLD.glob("deploy/example/**/kustomization.yaml"))]
 
     for kind, additions in itertools.product(KIND_FOLDERS, ADDITIONS + INSTALLS):
@@ -115,7 +117,8 @@ def load(tree):
 
     texts = {folder: subprocess.check_output([*KUSTOMIZE, str(deploy / folder)]) for folder in folders}
     for path in PATHS:
-        texts[path] = (tree / "deploy" / path).read_text()
+        texts[path] = (deploy / path).read_text()
+    texts["k8s-deploy.yaml"] = (tree / "k8s-deploy.yaml").read_text()
     return {
         path: {f"{it['kind']} {it['metadata']['name']}": it for it in yaml.safe_load_all(text) if it}
         for path, text in texts.items()
