@@ -22,7 +22,7 @@ patches:
       - op: test
         path: >-
           /You have a PodDisruptionBudget already, and two on one pod block every eviction. If yours covers the group's pods, remove the
-          component budget. Otherwise give yours the label gossip-sidecar/covers: other-pods
+          component budget. Otherwise add gossip-sidecar/covers: other-pods to the labels of yours
         value: true
 transformers:
   - ../internal/naming

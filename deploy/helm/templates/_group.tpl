@@ -105,7 +105,7 @@ securityContext:
 {{- $sized = prepend $sized "maxStoreBytes" -}}
 {{- end -}}
 {{- if and $sized (not $values.memory) -}}
-{{- fail (printf "with %s, set gossip-sidecar.memory to what `gossip-sidecar sizing` prints, such as 64Mi" (join " and " $sized)) -}}
+{{- fail (printf "with %s, set gossip-sidecar.memory to what `gossip-sidecar sizing` prints: docs/OPERATIONS.md#memory" (join " and " $sized)) -}}
 {{- end -}}
 
 {{- if and $values.mesh.enabled (not $values.encryption.enabled) -}}
