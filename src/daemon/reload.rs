@@ -3,7 +3,7 @@
 //! One change to these files is often followed by more. So the thread polls often just after the
 //! start and after a change. At other times it polls rarely, so that an idle node stays asleep.
 
-use crate::node::{DefaultsDir, Node};
+use crate::node::{Counter, DefaultsDir, Node};
 use crate::sys::threads::supervise;
 use std::io;
 use std::sync::Arc;
@@ -37,10 +37,12 @@ fn keep_reloading(node: &Node, mut defaults: Option<DefaultsDir>) {
             has_changed |= defaults.reload(node);
         }
         for file in node.secrets.files() {
-            if file.reload(&node.metrics) {
+            if file.reload() {
                 has_changed = true;
                 // Feeds and waiting requests check their tokens again.
                 node.workers().wake_all_watchers();
+            } else if file.is_invalid() {
+                node.metrics.count(Counter::SecretFileFailures);
             }
         }
 

@@ -11,6 +11,7 @@ use crate::core::exchange::{
 use crate::core::gossip::Epoch;
 use crate::node::{Counter, Node};
 use crate::peer::buffers::KernelBuffers;
+use crate::peer::encrypted_stream::Transport;
 use crate::sys::send_queue::unacknowledged_bytes;
 use crate::sys::sync::lock;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -153,25 +154,6 @@ impl PeerSocket {
         Ok(length)
     }
 
-    pub fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        while !bytes.is_empty() {
-            if let Some(buffers) = &mut self.buffers {
-                let on_their_way = self.unanswered_bytes + bytes.len() as u64;
-                buffers.make_room_to_send(&self.node.memory, &self.tcp, on_their_way);
-            }
-
-            match self.send_some(bytes) {
-                Ok(sent) => {
-                    self.record_progress(sent as u64);
-                    bytes = &bytes[sent..];
-                }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => self.wait_for_room()?,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-
     /// Waits until all that was written has left this machine.
     pub fn wait_until_sent(&mut self) -> io::Result<()> {
         let _ = SockRef::from(&*self.tcp).set_tcp_notsent_lowat(1);
@@ -264,10 +246,6 @@ impl PeerSocket {
 
 /// Deadlines.
 impl PeerSocket {
-    pub fn restart_first_line_timeout(&mut self) {
-        self.progress.awaited_since_ms = self.node.uptime_ms();
-    }
-
     pub fn note_first_line(&mut self) {
         self.progress.has_first_line = true;
         self.is_unproven_caller = false;
@@ -388,6 +366,39 @@ impl PeerSocket {
         } else {
             timed_out("stalled for", deadline_ms.saturating_sub(since_ms))
         }
+    }
+}
+
+impl Transport for PeerSocket {
+    fn send(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            if let Some(buffers) = &mut self.buffers {
+                let on_their_way = self.unanswered_bytes + bytes.len() as u64;
+                buffers.make_room_to_send(&self.node.memory, &self.tcp, on_their_way);
+            }
+
+            match self.send_some(bytes) {
+                Ok(sent) => {
+                    self.record_progress(sent as u64);
+                    bytes = &bytes[sent..];
+                }
+                Err(error) if error.kind() == ErrorKind::WouldBlock => self.wait_for_room()?,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn restart_first_line_timeout(&mut self) {
+        self.progress.awaited_since_ms = self.node.uptime_ms();
+    }
+
+    fn cluster(&self) -> &str {
+        &self.node.config.cluster
+    }
+
+    fn is_node_ready(&self) -> bool {
+        self.node.state().lifecycle.is_ready()
     }
 }
 

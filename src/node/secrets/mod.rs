@@ -11,7 +11,6 @@ pub use parse::SecretKind;
 use crate::api::Response;
 use crate::api::access::{Credential, Rights};
 use crate::config::{Config, ConfigError, KeyMode};
-use crate::node::metrics::{Counter, Metrics};
 use crate::sys::limiter::Limiter;
 use crate::sys::sync::lock;
 use key::KeyRing;
@@ -144,7 +143,7 @@ impl SecretFile {
 
     /// Reads the file again. Returns whether the secrets have changed. An invalid file is reported,
     /// and leaves them as they were.
-    pub fn reload(&self, metrics: &Metrics) -> bool {
+    pub fn reload(&self) -> bool {
         let result = self.try_reload();
         self.is_invalid.store(result.is_err(), Relaxed);
 
@@ -156,7 +155,6 @@ impl SecretFile {
                 has_changed
             }
             Err(reason) => {
-                metrics.count(Counter::SecretFileFailures);
                 let problem = self.describe(&reason);
                 self.warnings.warn(format_args!("{problem}; what it said before is still used"));
                 false

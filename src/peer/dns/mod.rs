@@ -20,7 +20,7 @@ use crate::node::{Counter, Node, Problem, ProblemKind};
 use crate::sys::sync::lock;
 use crate::sys::threads::supervise;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use system::OperatingSystem;
@@ -71,6 +71,26 @@ pub fn look_up_once(host: &Host) -> Result<Vec<SocketAddr>, Problem> {
         _ => ProblemKind::DnsFailing,
     };
     Err(Problem::new(kind, failure.unwrap_or("the answer is truncated").to_owned()))
+}
+
+/// What the nameservers say of a name that the system's resolver has failed to find. Unlike that
+/// resolver, this tells "no such name" from a failure, and fetches a long answer over TCP.
+pub fn ask_nameservers(name: &str, port: u16, own_ip: Option<IpAddr>) -> Resolution {
+    struct WithoutSystemResolver;
+    impl Platform for WithoutSystemResolver {
+        fn resolve(&self, _name: &str, _port: u16) -> Vec<SocketAddr> {
+            Vec::new()
+        }
+    }
+
+    let mut answer = Resolution::Unknown;
+    let mut resolver = Resolver::new(name, port, Arc::new(WithoutSystemResolver));
+    let outcome = resolver.look_up(own_ip, &mut |resolution| answer = resolution);
+
+    if let (Err(reason), Resolution::Unknown | Resolution::Unconfirmed) = (outcome, &answer) {
+        log::warn!("look-up of {name} fails: {reason}");
+    }
+    answer
 }
 
 /// The address of a host whose name is an IP address.
