@@ -4,6 +4,7 @@ import contextlib
 import ctypes
 import fcntl
 import http.client
+import itertools
 import os
 import re
 import resource
@@ -20,6 +21,8 @@ from harness.wait import until
 from programs import LARGE, MINIMAL, SIDECAR, connect, lone_node, read_to_end
 
 UPGRADE = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAEAAEAA"}
+
+REFUSALS = [405, 406, 422, 501]
 
 # More than any pool has threads.
 CROWD = 40
@@ -68,6 +71,17 @@ def test_bodies_that_break_off():
 
         same("a body that breaks off, or is compressed, is refused", statuses, {b"400", b"501"})
         same("and leaves the value as it was", node.get("/map/a"), b"earlier")
+
+
+def test_a_request_inside_a_broken_body():
+    inner = put_head("inner", "Content-Length: 1") + b"y"
+    with lone_node() as (stage, node):
+        for what, body in {"a broken chunk": b"1\r\nxZ", "a trailer": b"1\r\nx\r\n0\r\nChecksum: 1\r\n\r\n"}.items():
+            responses = read_to_end(connect(stage, node, put_head("outer", "Transfer-Encoding: chunked") + body + inner))
+            found = re.findall(rb"HTTP/1.1 \d+|Connection: close", responses)
+            same(f"{what} gets one response, which ends the connection", found, [b"HTTP/1.1 400", b"Connection: close"])
+
+        same("nothing is stored", node.status("GET", "/map?k=outer&k=inner"), 404)
 
 
 def test_a_client_that_asks_for_an_upgrade():
@@ -214,11 +228,66 @@ def test_what_only_the_sidecar_has():
         node.put("a", "earlier")
         for method, target, headers in requests:
             status = node.status(method, target, None if method == "GET" else b"a=later", headers)
-            check(status in [405, 406, 415, 422, 501], f"{method} {target} {headers or ''} is refused with {status}")
+            check(status in [415, *REFUSALS], f"{method} {target} {headers or ''} is refused with {status}")
 
         same("none has changed the value", node.get("/map/a"), b"earlier")
         same("an unknown path is 404", node.status("GET", "/nothing"), 404)
         same("the sidecar's get falls back to lines", run(SIDECAR, "get", "a", "a", "--server", node.url, env={}), "a=earlier\n" * 2)
+
+
+def test_each_header_and_parameter_is_honoured_or_refused():
+    """Each is tried on both programs, with the two plain requests. Only a 405, 406, 422 or 501 may differ from the sidecar's response."""
+    values = {"text": "Zoë".encode(), "json": b'{"a":1}', "bytes": b"\xff\0"}
+    media_types = ["text/plain", "text/*", "application/json", "application/x-ndjson", "text/event-stream", "image/png", "*/*"]
+    honoured = [
+        {"Accept": "text/plain"},
+        *[{"Host": host} for host in ["localhost", "shop.example", "other.example"]],
+        {"Origin": "http://other.example"},
+        {"Sec-Fetch-Site": "cross-site"},
+    ]
+    headers = [
+        *honoured,
+        *[{"Accept": it} for it in media_types],
+        *[{name: tag} for name in ["If-Match", "If-None-Match"] for tag in ["*", '"1"']],
+        {"If-Unmodified-Since": "Thu, 01 Jan 1970 00:00:00 GMT"},
+        {"Authorization": "Bearer token"},
+        {"Last-Event-ID": "60f0ba4c-17"},
+        {"Content-Type": "application/json"},
+        {"Content-Encoding": "gzip"},
+        {"Content-Range": "bytes 0-1/9"},
+    ]
+    parameters = ["ttl=1h", "wait=1ms", "replicas=1&wait=1ms", "prefix=t", "limit=1", "after=a", "all=true", "changed=true", "meta=true"]
+    variants = [("", it) for it in headers] + [(it, {}) for it in parameters]
+
+    manual = (ROOT / "docs/API.md").read_text()
+    taught = re.findall(r"[?&`](\w+)=[\w/]", manual) + re.findall(r"""(?:-H ['"]|`)([A-Z][\w-]+): """, manual)
+    untried = {name for name in taught if name not in str(variants) and not name.isupper()}
+    same("all that the manual teaches is tried", untried, set())
+
+    def outcome(node, *asked):
+        response = node.request(*asked)
+        return response.status, response.status == 200 and (response.headers["Content-Type"], response.body)
+
+    with lone_node(ALLOWED_HOSTS="shop.example") as (stage, node):
+        stage.binary = SIDECAR
+        [sidecar] = stage.sidecars(1, ALLOWED_HOSTS="shop.example")
+        for it, (key, value) in itertools.product([node, sidecar], values.items()):
+            it.put(key, value)
+
+        for query, header in variants:
+            differences = []
+            for method, key, route in itertools.product(["GET", "PUT"], values, ["/map/{}?{}", "/map?k={}&{}"]):
+                asked = (method, route.format(key, query), values[key] if method == "PUT" else None, header)
+                found, expected = outcome(node, *asked), outcome(sidecar, *asked)
+                if found != expected and (header in honoured or found[0] not in REFUSALS):
+                    differences.append((asked, found, expected))
+            same(f"{query or header} is not ignored", differences, [])
+
+
+def test_other_commands():
+    for command in [["check"], ["stats"], ["serve", "--port=1"]]:
+        result = attempt(MINIMAL, *command, env={})
+        check(result.returncode == 1 and "health --ready" in result.stderr, f"{command} is refused, with what there is instead", result)
 
 
 def test_ipv6_and_probes():

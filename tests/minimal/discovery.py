@@ -1,4 +1,4 @@
-"""What the C library's resolver makes of a nameserver's answers, and how often it is asked."""
+"""What the program makes of a nameserver's answers, and how often it is asked."""
 
 import collections
 import contextlib
@@ -7,6 +7,7 @@ import socket
 import socketserver
 import threading
 import time
+from pathlib import Path
 
 from harness.commands import run
 from harness.report import check, eventually, same
@@ -17,6 +18,7 @@ from programs import MINIMAL, MINIMAL_WITH_GLIBC, SIDECAR
 
 NO_ERROR, SERVER_FAILURE, NO_SUCH_NAME = 0, 2, 3
 TYPE_A = 1
+TRUNCATED = 2
 
 # The pods' DNS_CACHE_TIME, and the margin that they add.
 DNS_LAG_SECS = 1 + 5
@@ -27,34 +29,57 @@ RECORD_HEAD = bytes.fromhex("c00c000100010000001e0004")
 # By a name's first label: its addresses, or the code of an error. Any other name does not exist.
 zone = {}
 query_times = collections.defaultdict(list)
+asked_over_tcp, failing_over_tcp = set(), set()
 numbers = itertools.count()
 
 
-class Query(socketserver.BaseRequestHandler):
+def reply(query, max_bytes):
+    """Like dnsmasq, this marks a reply that does not fit as truncated, and leaves out all its addresses."""
+    label = label_in(query)
+    question = query[12 : query.index(0, 12) + 5]
+    query_times[label].append(time.monotonic())
+
+    entry = zone.get(label, NO_SUCH_NAME)
+    code, ips = (entry, []) if isinstance(entry, int) else (NO_ERROR, entry)
+    records = [RECORD_HEAD + socket.inet_aton(ip) for ip in ips if question[-3] == TYPE_A]
+
+    flags = 0x81
+    if 12 + len(question) + 16 * len(records) > max_bytes:
+        flags, records = flags | TRUNCATED, []
+    return query[:2] + bytes([flags, 0x80 | code, 0, 1, 0, len(records), 0, 0, 0, 0]) + question + b"".join(records)
+
+
+def label_in(query):
+    return query[13 : 13 + query[12]].decode()
+
+
+class UdpQuery(socketserver.BaseRequestHandler):
     def handle(self):
         query, server = self.request
-        label = query[13 : 13 + query[12]].decode()
-        question = query[12 : query.index(0, 12) + 5]
-        query_times[label].append(time.monotonic())
+        server.sendto(reply(query, 512), self.client_address)
 
-        entry = zone.get(label, NO_SUCH_NAME)
-        code, ips = (entry, []) if isinstance(entry, int) else (NO_ERROR, entry)
-        records = [RECORD_HEAD + socket.inet_aton(ip) for ip in ips if question[-3] == TYPE_A]
 
-        head = query[:2] + bytes([0x81, 0x80 | code, 0, 1, 0, len(records), 0, 0, 0, 0])
-        server.sendto(head + question + b"".join(records), self.client_address)
+class TcpQuery(socketserver.StreamRequestHandler):
+    def handle(self):
+        query = self.rfile.read(int.from_bytes(self.rfile.read(2), "big"))
+        asked_over_tcp.add(label_in(query))
+        if label_in(query) not in failing_over_tcp:
+            answer = reply(query, 65_535)
+            self.wfile.write(len(answer).to_bytes(2, "big") + answer)
 
 
 @contextlib.contextmanager
 def nameserver():
-    """For this mount namespace."""
-    with Stage() as stage, socketserver.UDPServer(("127.0.0.53", 53), Query) as server:
+    """For this mount namespace, which also gets a hosts file of its own."""
+    with Stage() as stage:
         run("mount", "--bind", stage.file("resolv.conf", "nameserver 127.0.0.53\n"), "/etc/resolv.conf")
-        threading.Thread(target=server.serve_forever).start()
-        try:
-            yield
-        finally:
-            server.shutdown()
+        run("mount", "--bind", stage.file("hosts", "127.0.0.1 localhost\n"), "/etc/hosts")
+
+        for kind, handler in [(socketserver.UDPServer, UdpQuery), (socketserver.ThreadingTCPServer, TcpQuery)]:
+            server = stage.enter_context(kind(("127.0.0.53", 53), handler))
+            threading.Thread(target=server.serve_forever).start()
+            stage.callback(server.shutdown)
+        yield
 
 
 def new_name(entry):
@@ -96,28 +121,69 @@ def test_glibc_tells_no_name_from_no_dns():
     tell_no_name_from_no_dns("glibc", MINIMAL_WITH_GLIBC)
 
 
-def test_a_full_answer_drops_no_peer():
-    """The first answer lists a peer with a key. The later ones are as long as 512 bytes allow, and lack that peer."""
+def test_a_long_answer_is_not_an_empty_service():
+    """Both Services list more pods than fit into one packet. Only one of them runs."""
+    with Stage(MINIMAL) as stage:
+        [peer] = stage.sidecars(1)
+        peer.put("first", "v")
+
+        def start(is_tcp_failing):
+            ip = new_ip()
+            others = [*(new_ip() for _ in range(60)), peer.ip]
+            names = [new_name([ip, *others]), new_name(others)]
+            failing_over_tcp.update(names if is_tcp_failing else [])
+
+            pod = start_pod(stage, ip, *names)
+            until("queries over TCP", lambda: asked_over_tcp.issuperset(names), pod.log)
+            return pod
+
+        pod, without_tcp = start(is_tcp_failing=False), start(is_tcp_failing=True)
+        pod.wait_until_ready()
+        same("a pod fetches a long answer over TCP, and then the map", pod.request("GET", "/map/first"), (200, b"v"))
+
+        # This pod starts last, so the other's timeout has passed when it is ready.
+        start_pod(stage, new_ip(), new_name(NO_SUCH_NAME), new_name(NO_SUCH_NAME)).wait_until_ready()
+        check(not without_tcp.is_ready(), "if TCP fails, a pod stays unready", without_tcp.log())
+        check("the answer needs TCP" in without_tcp.log(), "and says why", without_tcp.log())
+
+
+def check_no_peer_is_dropped(what, list_pods, count):
+    """The first answer lists a peer with a key. The later ones have `count` addresses, and lack that peer."""
     with Stage(MINIMAL) as stage:
         [peer] = stage.sidecars(1)
         peer.put("first", "v")
 
         ip = new_ip()
-        name = new_name([ip, peer.ip])
-        pod = start_pod(stage, ip, name, new_name(NO_SUCH_NAME))
+        name, ready_name = new_name([ip, peer.ip]), new_name(NO_SUCH_NAME)
+        pod = stage.sidecar(ip, MY_POD_IP=ip, DNS_CACHE_TIME="1s", SERVICE_DNS_NAME=f"{name}.test", READY_DNS_NAME=f"{ready_name}.test.")
         pod.wait_until_ready()
 
         # For as long as DNS may lag, a pod keeps a new peer in any case.
         ready_at = time.monotonic()
         until("a look-up after that time", lambda: query_times[name][-1] > ready_at + DNS_LAG_SECS)
 
-        zone[name] = [ip] + [new_ip() for _ in range(27)]
-        until("the pod calls an address of the new answer", lambda: any(f"call to {it}:" in pod.log() for it in zone[name]), pod.log)
+        others = [new_ip() for _ in range(count - 1)]
+        list_pods(name, [ip, *others])
+        until("the pod calls an address of the new answer", lambda: any(f"call to {it}:" in pod.log() for it in others), pod.log)
 
         # The peer calls nobody, and the drain calls every member.
         pod.put("second", "v")
         pod.stop()
-        same("a pod still calls a peer that a full answer omits", peer.status("GET", "/map/second"), 200)
+        same(f"a pod still calls a peer that {what} omits", peer.status("GET", "/map/second"), 200)
+
+
+def test_a_full_answer_drops_no_peer():
+    check_no_peer_is_dropped("an answer of 512 bytes", zone.__setitem__, 28)
+
+
+def test_the_longest_list_of_musl_drops_no_peer():
+    """Before 1.2.4, musl gets that many addresses only from the hosts file."""
+
+    def list_in_hosts_file(name, ips):
+        with Path("/etc/hosts").open("a") as hosts:
+            hosts.writelines(f"{ip} {name}.test\n" for ip in ips)
+
+    check_no_peer_is_dropped("a list of 48 addresses", list_in_hosts_file, 48)
 
 
 def test_a_draining_pod_finds_its_successor():

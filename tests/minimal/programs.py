@@ -3,6 +3,7 @@
 import contextlib
 import socket
 import sys
+import time
 from pathlib import Path
 
 from harness import HANG_LIMIT_SECS
@@ -12,6 +13,7 @@ from harness.stage import Stage
 MINIMAL, MINIMAL_WITH_GLIBC, SIDECAR = (str(Path(path).resolve()) for path in sys.argv[1:4])
 
 LARGE = bytes(range(256)) * 4096
+PEER_PORT = 46747
 
 
 @contextlib.contextmanager
@@ -31,3 +33,8 @@ def connect(stage, node, sent=b"", port=None):
 def read_to_end(connection):
     with connection.makefile("rb") as stream:
         return stream.read()
+
+
+def first_turn():
+    """That of a ready peer without a key, which asks for all entries."""
+    return b"hello 2 default a11ce001 %012x 0 0000000000000000\nlist -\n\n" % (time.time_ns() // 1_000_000)

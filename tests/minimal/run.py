@@ -13,6 +13,7 @@ import sys
 
 import clients
 import discovery
+import keys
 import peers
 from harness.commands import run
 from harness.report import run_tests, suite, tests_in
@@ -30,7 +31,7 @@ def main(pattern=""):
     # The tests of discovery mostly wait, so they run beside the others.
     with discovery.nameserver(), concurrent.futures.ThreadPoolExecutor(len(vars(discovery))) as pool:
         waiting = [pool.submit(run_tests, [test]) for test in matching(discovery, pattern)]
-        run_tests(matching(clients, pattern) + matching(peers, pattern))
+        run_tests(matching(clients, pattern) + matching(peers, pattern) + matching(keys, pattern))
         for test in waiting:
             test.result()
 

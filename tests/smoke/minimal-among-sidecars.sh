@@ -41,8 +41,8 @@ for setting in CLIENT_BIND=0.0.0.0 'CLUSTER=a b' TOMBSTONE_TTL=100y PEER_PORT=ma
 done
 
 # The names come from the manual, so that a new setting of these kinds is tested too.
-protections=$(grep -oP '^\| `\K\w*(GOSSIP_KEY|TOKEN|SNAPSHOT)\w*' "$(dirname "${BASH_SOURCE[0]}")/../../docs/SETTINGS.md")
-check $? "the manual lists settings for keys, tokens and snapshots"
+protections=$(grep -oP '^\| `\K\w*(TOKEN|SNAPSHOT)\w*' "$(dirname "${BASH_SOURCE[0]}")/../../docs/SETTINGS.md")
+check $? "the manual lists settings for tokens and snapshots"
 for name in $protections; do
     error=$(run_briefly "$name=secret" "$minimal")
     [[ $? = 1 && $error = *"$name is set"*'run the sidecar'* && $error != *secret* ]]
@@ -50,7 +50,7 @@ for name in $protections; do
 done
 
 error=$(run_briefly "$minimal" serve --gossip-key-file keys)
-[[ $? = 1 && $error = *'takes no flags'* ]]
+[[ $? = 1 && $error = *'has only'* ]]
 check $? "the minimal node refuses a setting as a flag: $error"
 
 # --- writes, deletions and expiry ---
