@@ -1,10 +1,12 @@
 #!/usr/bin/env python3
-"""Prints the figures of docs/MINIMAL.md, for three pods of each program with the DNS names of k8s-deploy.yaml.
+"""Prints the figures of docs/MINIMAL.md, for three pods of each program with a key and the DNS names of k8s-deploy.yaml.
 
 Usage: bench/minimal.py STATIC-BINARY...    Needs root and dnsmasq, and takes three minutes for each. .ci/static-build makes the binaries.
 """
 
+import base64
 import contextlib
+import os
 import pathlib
 import random
 import statistics
@@ -57,7 +59,11 @@ def measure(binary: pathlib.Path) -> None:
         site = Site(stack, 1, PODS)
         processes = stack.enter_context(Processes())
         log = start_nameserver(processes, site)
-        pods = [processes.start([*pod.prefix, binary], MY_POD_IP=pod.address, CLIENT_PORT="8080", **NAMES) for pod in site.pods]
+        keys = pathlib.Path(processes.folder, "gossip.keys")
+        keys.write_bytes(base64.b64encode(os.urandom(32)))
+
+        settings = NAMES | {"CLIENT_PORT": "8080", "GOSSIP_KEY_FILE": str(keys)}
+        pods = [processes.start([*pod.prefix, binary], MY_POD_IP=pod.address, **settings) for pod in site.pods]
         time.sleep(WARM_UP_S)
 
         cpu_before = sum(map(cpu_s, pods))

@@ -1,13 +1,16 @@
 """The image of gossip-sidecar-minimal, in the place of the sidecar's."""
 
+import base64
 import concurrent.futures
 import contextlib
 import http.client
 import itertools
+import os
 import threading
 
 from harness import HANG_LIMIT_SECS
 from harness.report import check, eventually, same
+from harness.stage import Stage
 from image import check_size
 from pod import IMAGE, docker, group
 
@@ -16,10 +19,21 @@ MINIMAL_IMAGE = f"{IMAGE}-minimal"
 # The program has no Unix socket, and an empty setting is unset.
 NO_SOCKET = "--env=CLIENT_SOCKET="
 
-MAX_RELEASED_IMAGE_BYTES = 1_100_000
+MAX_RELEASED_IMAGE_BYTES = 1_400_000
 MAX_IDLE_KIB = 1.3 * 1024
 CONNECTIONS = 200
 LARGE = b"x" * 2**20
+
+
+@contextlib.contextmanager
+def group_with_key(size, *flags):
+    """In the memory that the program's page names."""
+    with Stage() as stage:
+        keys = stage.file("gossip.keys", base64.b64encode(os.urandom(32)).decode())
+        keys.chmod(0o644)
+        key_flags = [f"--volume={keys}:/run/gossip.keys:ro", "--env=GOSSIP_KEY_FILE=/run/gossip.keys"]
+        with group(size, NO_SOCKET, "--memory=31m", "--memory-swap=31m", *key_flags, *flags, image=MINIMAL_IMAGE) as pods:
+            yield pods
 
 
 def test_the_minimal_size():
@@ -27,7 +41,7 @@ def test_the_minimal_size():
 
 
 def test_three_minimal_pods():
-    with group(3, NO_SOCKET, "--health-interval=1s", image=MINIMAL_IMAGE) as pods:
+    with group_with_key(3, "--health-interval=1s") as pods:
         first, _, last = pods
         eventually("minimal: its own health check passes", lambda: first.fact(".State.Health.Status") == "healthy", first.log)
 
@@ -41,7 +55,7 @@ def test_three_minimal_pods():
 
 
 def test_minimal_pods_hold_a_crowd():
-    with group(2, NO_SOCKET, image=MINIMAL_IMAGE) as pods:
+    with group_with_key(2) as pods:
         pod, peer = pods
         for key in "abc":
             pod.put(key, LARGE)
@@ -66,4 +80,4 @@ def test_minimal_pods_hold_a_crowd():
         expected = [(200, len(LARGE)), (204, 0), (204, 0), (200, len(LARGE))]
         check(results == [expected] * CONNECTIONS, f"minimal: {CONNECTIONS} connections read and write 1 MiB at once", results[:3])
         eventually("minimal: the peer has the map", lambda: peer.request("GET", "/map/a") == (200, LARGE))
-        check(all(it.has_survived() for it in pods), "minimal: within the manifest's memory", pod.log())
+        check(all(it.has_survived() for it in pods), "minimal: with a key, within 31Mi", pod.log())

@@ -1,5 +1,6 @@
 """k8s-deploy.yaml with the image of the minimal program."""
 
+import logs
 import writes
 import yaml
 from case import case
@@ -53,6 +54,25 @@ def check_group(group, program, when):
     group.check_no_restart(when)
 
 
+def change_key(group):
+    """The program has no `stats`, so its log shows when a pod has read the Secret."""
+
+    def reloads():
+        names = [pod["metadata"]["name"] for pod in group.pods()]
+        return [sum("GOSSIP_KEY_FILE has changed" in line for line in logs.lines(group.namespace, name)) for name in names]
+
+    preparation = block("docs/ENCRYPTION.md", "change()").replace("my-shop-gossip", "your-app-gossip")
+    [function] = [line for line in preparation.splitlines() if line.startswith("change()")]
+    *steps, clean_up = block("docs/ENCRYPTION.md", "&& change").splitlines()
+
+    group.paste(preparation)
+    for number, step in enumerate(steps, 1):
+        group.paste(f"{function}\n{step}")
+        until("every pod to read the changed Secret", lambda number=number: set(reloads()) == {number}, reloads)
+        check_group(group, "gossip-sidecar-minimal", step.partition("# ")[2])
+    group.paste(clean_up)
+
+
 def count_copies(group):
     return sum(key in read(group, pod, DELETED) for pod in group.pods() for key in DELETED)
 
@@ -76,6 +96,8 @@ def the_minimal_program_comes_and_goes(group):
     group.check(not group.pods_on(node), "the drained node has no pod", group.pods_on(node))
     check_group(group, "gossip-sidecar-minimal", "a drain")
     group.kubectl("uncordon", node.name)
+
+    change_key(group)
 
     swap(group, "gossip-sidecar")
     check_group(group, "gossip-sidecar", "swapped to the sidecar")
