@@ -97,8 +97,6 @@ def the_minimal_program_comes_and_goes(group):
     check_group(group, "gossip-sidecar-minimal", "a drain")
     group.kubectl("uncordon", node.name)
 
-    change_key(group)
-
     swap(group, "gossip-sidecar")
     check_group(group, "gossip-sidecar", "swapped to the sidecar")
     group.sidecar("del", *DELETED)
@@ -106,6 +104,15 @@ def the_minimal_program_comes_and_goes(group):
     swap(group, "gossip-sidecar-minimal")
     check_group(group, "gossip-sidecar-minimal", "swapped back")
     group.check(count_copies(group) == 0, "the keys that a sidecar has deleted stay deleted")
+
+
+@case("minimal-key-rotation", dns_cache=True)
+def the_manuals_change_of_the_key(group):
+    install(group)
+    change_key(group)
+
+    group.roll_out()
+    check_group(group, "gossip-sidecar-minimal", "a rollout with the new key")
 
 
 @case("minimal-scaling", dns_cache=True, nodes=1)
