@@ -1,5 +1,6 @@
 """k8s-deploy.yaml with the image of the minimal program."""
 
+import logs
 import writes
 import yaml
 from case import case
@@ -53,6 +54,25 @@ def check_group(group, program, when):
     group.check_no_restart(when)
 
 
+def change_key(group):
+    """The program has no `stats`, so its log shows when a pod has read the Secret."""
+
+    def reloads():
+        names = [pod["metadata"]["name"] for pod in group.pods()]
+        return [sum("GOSSIP_KEY_FILE has changed" in line for line in logs.lines(group.namespace, name)) for name in names]
+
+    preparation = block("docs/ENCRYPTION.md", "change()").replace("my-shop-gossip", "your-app-gossip")
+    [function] = [line for line in preparation.splitlines() if line.startswith("change()")]
+    *steps, clean_up = block("docs/ENCRYPTION.md", "&& change").splitlines()
+
+    group.paste(preparation)
+    for number, step in enumerate(steps, 1):
+        group.paste(f"{function}\n{step}")
+        until("every pod to read the changed Secret", lambda number=number: set(reloads()) == {number}, reloads)
+        check_group(group, "gossip-sidecar-minimal", step.partition("# ")[2])
+    group.paste(clean_up)
+
+
 def count_copies(group):
     return sum(key in read(group, pod, DELETED) for pod in group.pods() for key in DELETED)
 
@@ -84,6 +104,15 @@ def the_minimal_program_comes_and_goes(group):
     swap(group, "gossip-sidecar-minimal")
     check_group(group, "gossip-sidecar-minimal", "swapped back")
     group.check(count_copies(group) == 0, "the keys that a sidecar has deleted stay deleted")
+
+
+@case("minimal-key-rotation", dns_cache=True)
+def the_manuals_change_of_the_key(group):
+    install(group)
+    change_key(group)
+
+    group.roll_out()
+    check_group(group, "gossip-sidecar-minimal", "a rollout with the new key")
 
 
 @case("minimal-scaling", dns_cache=True, nodes=1)
