@@ -186,6 +186,10 @@ class Group:
         target = pod or min(self.pods(), key=is_terminating)
         return self.try_kubectl("exec", target["metadata"]["name"], *self.client, *arguments)
 
+    def try_program(self, pod, *arguments):
+        """Runs the program of the sidecar's container, even if that is the minimal one, which is no client of the map."""
+        return self.try_kubectl("exec", pod["metadata"]["name"], "--container=gossip-sidecar", "--", "/gossip-sidecar", *arguments)
+
     def sidecar(self, *arguments, pod=None):
         return output_of(self.try_sidecar(*arguments, pod=pod))
 

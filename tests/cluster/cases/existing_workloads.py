@@ -1,7 +1,4 @@
-"""The README's install in a workload that has its own NetworkPolicy and PodDisruptionBudget.
-
-This cluster stores network policies, but does not enforce them. So the cases check what the policies say.
-"""
+"""The README's install in a workload that has its own NetworkPolicy and PodDisruptionBudget."""
 
 import re
 import time
@@ -15,6 +12,7 @@ from cases.installations import create_key, follow_readme
 from cases.surroundings import run_guest_job
 from group import addresses
 from harness.pages import block
+from policies import policies
 from project import yaml_block
 from waits import until
 
@@ -75,10 +73,6 @@ def install_with_helm(group):
     create_chart(group, **group.rack.placement)
     add_values(group, {"gossip-sidecar": {"podDisruptionBudget": {"enabled": False}}})
     group.shell(block("docs/HELM.md", "helm test"))
-
-
-def policies(group):
-    return {it["metadata"]["name"]: it["spec"] for it in group.get("networkpolicies", "apis/networking.k8s.io/v1")}
 
 
 def check_added_policy(group):

@@ -28,6 +28,7 @@ from group import is_ready, is_terminating, sidecar_status
 from harness import ROOT
 from harness.commands import attempt
 from harness.pages import block
+from project import cure
 from waits import side_by_side, until
 
 # Each session is named for when it logs out.
@@ -77,8 +78,8 @@ def make_folder(group, node):
     node.run("sh", "-c", command.removeprefix("sudo "))
 
 
-def move_to_folders(group):
-    """Follows "A site that is switched off" while the site runs, under the Pod Security Standard that Talos enforces."""
+def switch_to_folders(group):
+    """Follows "A site that is switched off" up to the apply, under the Pod Security Standard that Talos enforces."""
     group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=baseline")
     for node in group.rack.nodes:
         make_folder(group, node)
@@ -87,6 +88,10 @@ def move_to_folders(group):
     kustomization = group.folder / "kustomization.yaml"
     kustomization.write_text(kustomization.read_text().replace("deploy/snapshots", "deploy/snapshots/node"))
 
+
+def move_to_folders(group):
+    """While the site runs."""
+    switch_to_folders(group)
     old_names = pod_names(group)
     group.apply()
     check_survival(group, "the move to folders")
@@ -453,6 +458,30 @@ def a_site_is_switched_off_every_night(group):
 
     survive_shutdown_in_turn(group, group.rack.nodes)
     survive_shutdown_in_turn(group, group.rack.nodes[::-1])
+
+
+@case("site-namespace-deleted", dns_cache=True, nodes=2)
+def the_manuals_cure_for_a_released_volume(group):
+    volume = f"gossip.{group.namespace}.my-shop"
+
+    def read_volume(field):
+        return group.kubectl("get", "pv", volume, f"--output=jsonpath={{{field}}}")
+
+    install_site(group)
+    move_to_folders(group)
+
+    group.kubectl("delete", "namespace", group.namespace)
+    until("the volume to be released", lambda: read_volume(".status.phase") == "Released")
+
+    group.kubectl("create", "namespace", group.namespace)
+    create_key(group)
+    group.kubectl("apply", "-k", ".")
+    until("the claim to be turned down", lambda: any(it["reason"] == "FailedBinding" for it in group.get("events")))
+    phases = until("both pods", lambda: len(group.pods()) == 2 and {pod["status"]["phase"] for pod in group.pods()})
+    group.check(phases == {"Pending"} and read_volume(".status.phase") == "Released", "applied again, the pods stay Pending", phases)
+
+    group.shell(cure("claimRef/uid").replace("gossip.shop.my-shop", volume))
+    check_survival(group, "the volume is freed")
 
 
 # --- the recipe for log-ins ---

@@ -1,38 +1,124 @@
-"""From the manifests and the program of the last release to the present ones, and back."""
+"""A group that has followed the pages of the last release upgrades by removing lines, in one roll-out, and goes back."""
+
+import re
 
 from case import case
+from cases.sites import switch_to_folders
+from cases.snapshots import provide_volume
+from harness import ROOT
+from harness.pages import block
 from project import RELEASE, VERSION
 
 SERVER_SIDE = ["--server-side", "--force-conflicts"]
 
+OWN_CONSTRAINT = {
+    "maxSkew": 2,
+    "topologyKey": "kubernetes.io/hostname",
+    "whenUnsatisfiable": "DoNotSchedule",
+    "labelSelector": {"matchLabels": {"app": "my-shop"}},
+}
+
 
 def check_version(group, version):
-    found = {group.sidecar("--version", pod=pod).split()[1] for pod in group.pods()}
+    found = {group.try_program(pod, "--version").stdout.split()[1] for pod in group.pods()}
     group.check(found == {version}, f"all pods run {version}", found)
 
 
-def upgrade_and_undo(group, source, *flags):
+def revisions(group):
+    return len(group.get("replicasets", "apis/apps/v1"))
+
+
+def follow_released_page(group, page, words, further_components=()):
     group.check_out(RELEASE)
-    group.install(*flags, source=source)
+    group.give_application_own_folder()
+
+    (group.folder / "kustomization.yaml").write_text(block(group.repository / page, words))
+    for name in further_components:
+        group.add_component(name)
+
+
+def follow_released_readme(group):
+    follow_released_page(group, "README.md", "components:", ["budget", "await-replacement", "spread"])
+
+
+def remove_lines(group):
+    """Those that the changelog names."""
+    [names] = re.findall(r"removes the lines `(\S+)` and `(\S+)`", (ROOT / "CHANGELOG.md").read_text())
+    components = group.read("kustomization.yaml")["components"]
+    group.customize(components=[it for it in components if it.rpartition("/")[2] not in names])
+
+
+def upgrade(group, *flags):
     check_version(group, RELEASE.version)
+    before = revisions(group)
 
     group.check_out()
-    group.apply(*flags, source=source)
+    remove_lines(group)
+    group.apply(*flags)
+
+    group.check(revisions(group) == before + 1, "the upgrade takes one roll-out", revisions(group))
     check_version(group, VERSION)
     group.check_health("upgraded")
 
+
+def undo(group):
     group.undo()
     check_version(group, RELEASE.version)
     group.check_writes("undone")
 
 
-def upgrade_the_complete_manifest(group):
-    group.workload = "deployment/your-app"
-    upgrade_and_undo(group, "--filename=../gossip-sidecar/k8s-deploy.yaml")
+def upgrade_and_apply_release_again(group):
+    released = group.read("kustomization.yaml")
+    group.install()
+    upgrade(group)
+
+    group.check_out(RELEASE)
+    group.write("kustomization.yaml", released)
+    group.apply()
+    check_version(group, RELEASE.version)
+    group.check_health("rolled back")
+
+
+def the_readme(group, *flags):
+    follow_released_readme(group)
+    group.install(*flags)
+    upgrade(group, *flags)
+    undo(group)
+
+
+def the_readme_for_an_application_with_its_own_constraint(group):
+    group.edit(lambda _, pod: pod.update(topologySpreadConstraints=[OWN_CONSTRAINT]))
+    follow_released_readme(group)
+    group.install()
+    upgrade(group)
+
+    found = [pod["spec"].get("topologySpreadConstraints") for pod in group.pods()]
+    group.check(found == [[OWN_CONSTRAINT]] * 3, "the pods have the application's own constraint", found)
+    undo(group)
+
+
+def a_site_of_one_node(group):
+    group.set_replicas(1)
+    provide_volume(group)
+    follow_released_page(group, "docs/EDGE.md", "deploy/snapshots/claim")
+    upgrade_and_apply_release_again(group)
+
+
+def a_site_of_two_nodes(group):
+    follow_released_page(group, "docs/EDGE.md", "deploy/one-per-node")
+    upgrade_and_apply_release_again(group)
+
+
+def a_site_with_folders(group):
+    follow_released_page(group, "docs/EDGE.md", "deploy/one-per-node")
+    switch_to_folders(group)
+    upgrade_and_apply_release_again(group)
 
 
 if RELEASE:
-    case("upgrade", "--kustomize=.", ci=True)(upgrade_and_undo)
-    case("upgrade-server-side", "--kustomize=.", *SERVER_SIDE)(upgrade_and_undo)
-    case("upgrade-plain", "--filename=../gossip-sidecar/deploy/plain.yaml")(upgrade_and_undo)
-    case("upgrade-k8s-deploy")(upgrade_the_complete_manifest)
+    case("upgrade", ci=True)(the_readme)
+    case("upgrade-server-side", *SERVER_SIDE)(the_readme)
+    case("upgrade-own-constraint", nodes=2)(the_readme_for_an_application_with_its_own_constraint)
+    case("upgrade-site-of-one", dns_cache=True, nodes=1)(a_site_of_one_node)
+    case("upgrade-site-of-two", dns_cache=True, nodes=2)(a_site_of_two_nodes)
+    case("upgrade-site-folders", dns_cache=True, nodes=2)(a_site_with_folders)

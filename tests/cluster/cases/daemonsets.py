@@ -1,0 +1,43 @@
+"""A DaemonSet has the ready Service: its blocked roll-out keeps the map, and at that price it waits for DNS."""
+
+import writes
+from case import case
+from cases.outages import kill_dns
+from project import yaml_block
+from stalls import await_stall, check_roll_out_goes_on, check_serving
+
+
+@case("daemonset-dns-outage", dns_cache=True, nodes=3)
+def a_roll_out_while_dns_is_down(group):
+    group.become_daemonset()
+    group.install_with_ready_service()
+    old_pods = group.pods()
+
+    kill_dns(group)
+    group.kubectl("rollout", "restart", group.workload)
+    await_stall(group, old_pods)
+    check_serving(group, old_pods, 2)
+
+    group.rack.dns.start()
+    check_roll_out_goes_on(group, old_pods, "DNS is back")
+
+
+@case("daemonset-before-dns", nodes=2)
+def the_manuals_patch_for_a_daemonset_that_dns_needs(group):
+    group.become_daemonset()
+    group.create_key()
+    kill_dns(group)
+
+    group.kubectl("apply", "-k", ".")
+    waiting = await_stall(group, old_pods=[])
+    said = group.try_sidecar("check", pod=waiting).stdout
+    group.check("DaemonSet" in said and "READY_TIMEOUT" in said, "without the patch, the waiting pod names the cure", said)
+    group.check(not writes.writers(group.namespace), "and no application has started", "one has")
+
+    group.customize(patches=yaml_block("docs/KUBERNETES.md", "READY_TIMEOUT"))
+    group.apply()
+    group.check(not group.rack.dns.answers(), "with the patch, the application runs before DNS does")
+
+    group.rack.dns.start()
+    group.set_landmark()
+    group.check_writes("DNS has started")
