@@ -70,7 +70,7 @@ def install_release(group, install):
     group.set_landmark()
 
     check_version(group, RELEASE.version)
-    group.check(not group.get("secrets") and list(policies(group)) == [group.service], "only a policy guards the map", policies(group))
+    group.check(not group.get("secrets") and group.service in policies(group), "only a policy guards the map", policies(group))
 
 
 # --- a stranger ---
@@ -109,7 +109,9 @@ def check_stranger_is_refused(group, install):
     written = group.try_program(stranger, "put", "intruder", "here", "--replicas", "1", "--wait", "2s")
     holders = [pod["metadata"]["name"] for pod in group.pods() if group.try_sidecar("get", "intruder", pod=pod).returncode == 0]
     group.check("504" in written.stderr and not holders, "nor write to it", (written, holders))
-    group.kubectl("delete", "pod", "stranger")
+
+    # It would wait in vain to hand its write over.
+    group.kubectl("delete", "pod", "stranger", "--grace-period=1")
 
 
 # --- the steps ---

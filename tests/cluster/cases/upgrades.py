@@ -6,17 +6,14 @@ from case import case
 from cases.sites import switch_to_folders
 from cases.snapshots import provide_volume
 from harness import ROOT
+from harness.manifests import objects_in
 from harness.pages import block
 from project import RELEASE, VERSION
 
+CHANGELOG = (ROOT / "CHANGELOG.md").read_text()
 SERVER_SIDE = ["--server-side", "--force-conflicts"]
 
-OWN_CONSTRAINT = {
-    "maxSkew": 2,
-    "topologyKey": "kubernetes.io/hostname",
-    "whenUnsatisfiable": "DoNotSchedule",
-    "labelSelector": {"matchLabels": {"app": "my-shop"}},
-}
+OWN_CONSTRAINT = {"maxSkew": 2, "topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": "my-shop"}}}
 
 
 def check_version(group, version):
@@ -43,22 +40,26 @@ def follow_released_readme(group):
 
 def remove_lines(group):
     """Those that the changelog names."""
-    [names] = re.findall(r"removes the lines `(\S+)` and `(\S+)`", (ROOT / "CHANGELOG.md").read_text())
+    [names] = re.findall(r"removes the lines `(\S+)` and `(\S+)`", CHANGELOG)
     components = group.read("kustomization.yaml")["components"]
     group.customize(components=[it for it in components if it.rpartition("/")[2] not in names])
 
 
 def upgrade(group, *flags):
     check_version(group, RELEASE.version)
-    before = revisions(group)
 
     group.check_out()
     remove_lines(group)
     group.apply(*flags)
 
-    group.check(revisions(group) == before + 1, "the upgrade takes one roll-out", revisions(group))
     check_version(group, VERSION)
     group.check_health("upgraded")
+
+
+def upgrade_in_one_roll_out(group, *flags):
+    before = revisions(group)
+    upgrade(group, *flags)
+    group.check(revisions(group) == before + 1, "the upgrade has taken one roll-out", revisions(group))
 
 
 def undo(group):
@@ -67,34 +68,56 @@ def undo(group):
     group.check_writes("undone")
 
 
+def apply_release_again(group, kustomization):
+    group.check_out(RELEASE)
+    group.write("kustomization.yaml", kustomization)
+    group.apply()
+
+    check_version(group, RELEASE.version)
+    group.check_health("rolled back")
+
+
 def upgrade_and_apply_release_again(group):
     released = group.read("kustomization.yaml")
     group.install()
-    upgrade(group)
-
-    group.check_out(RELEASE)
-    group.write("kustomization.yaml", released)
-    group.apply()
-    check_version(group, RELEASE.version)
-    group.check_health("rolled back")
+    upgrade_in_one_roll_out(group)
+    apply_release_again(group, released)
 
 
 def the_readme(group, *flags):
     follow_released_readme(group)
     group.install(*flags)
-    upgrade(group, *flags)
+    upgrade_in_one_roll_out(group, *flags)
     undo(group)
 
 
-def the_readme_for_an_application_with_its_own_constraint(group):
-    group.edit(lambda _, pod: pod.update(topologySpreadConstraints=[OWN_CONSTRAINT]))
-    follow_released_readme(group)
+def beside_own_constraint(group, own_rule, component):
+    """The application ran before the release was added, so `kubectl apply` has merged the two constraints for the hostname."""
+
+    def constraints_of(workload):
+        return workload["spec"]["template"]["spec"].get("topologySpreadConstraints")
+
+    group.edit(lambda _, pod: pod.update(topologySpreadConstraints=[OWN_CONSTRAINT | {"whenUnsatisfiable": own_rule}]))
+    follow_released_page(group, "README.md", "components:", ["budget", component])
+    group.apply(source="--kustomize=../my-shop")
     group.install()
-    upgrade(group)
+    released = group.read("kustomization.yaml")
 
-    found = [pod["spec"].get("topologySpreadConstraints") for pod in group.pods()]
-    group.check(found == [[OWN_CONSTRAINT]] * 3, "the pods have the application's own constraint", found)
-    undo(group)
+    [merged] = constraints_of(group.get("deployments", "apis/apps/v1")[0])
+    group.check(merged["whenUnsatisfiable"] != own_rule, "the release's constraint has swallowed the application's", merged)
+
+    [flags] = re.findall(r"apply this upgrade with `kubectl apply (.*?)`", " ".join(CHANGELOG.split()))
+    upgrade(group, *flags.split())
+
+    # Later applies need no flags.
+    before = revisions(group)
+    group.apply()
+    group.check(revisions(group) == before, "the next ordinary apply replaces no pod", revisions(group))
+
+    [rendered] = [constraints_of(it) for it in objects_in(group.kubectl("kustomize")) if it["kind"] == "Deployment"]
+    found = constraints_of(group.get("deployments", "apis/apps/v1")[0])
+    group.check(found == rendered and found[0]["whenUnsatisfiable"] == "DoNotSchedule", "the hard rule is as it was rendered", found)
+    apply_release_again(group, released)
 
 
 def a_site_of_one_node(group):
@@ -118,7 +141,8 @@ def a_site_with_folders(group):
 if RELEASE:
     case("upgrade", ci=True)(the_readme)
     case("upgrade-server-side", *SERVER_SIDE)(the_readme)
-    case("upgrade-own-constraint", nodes=2)(the_readme_for_an_application_with_its_own_constraint)
+    case("upgrade-own-rule", "DoNotSchedule", "spread", nodes=2)(beside_own_constraint)
+    case("upgrade-own-preference", "ScheduleAnyway", "one-per-node", nodes=2)(beside_own_constraint)
     case("upgrade-site-of-one", dns_cache=True, nodes=1)(a_site_of_one_node)
     case("upgrade-site-of-two", dns_cache=True, nodes=2)(a_site_of_two_nodes)
     case("upgrade-site-folders", dns_cache=True, nodes=2)(a_site_with_folders)
