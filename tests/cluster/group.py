@@ -246,7 +246,7 @@ class Group:
         self.apply(*flags, **source)
         self.set_landmark()
 
-    def install_with_ready_service(self):
+    def install_and_await_listing(self):
         self.install()
         self.await_listing()
 

@@ -108,7 +108,7 @@ def roll_out_another_kind(group, workload):
     claims = ["/spec/volumeClaimTemplates", "/spec/template/spec/containers/0/volumeMounts"]
     patches = [{"target": {"kind": "StatefulSet"}, "patch": json.dumps([{"op": "remove", "path": path} for path in claims])}]
     group.write("kustomization.yaml", {"resources": [f"../gossip-sidecar/deploy/example/{kind}"], "patches": patches})
-    group.install_with_ready_service()
+    group.install_and_await_listing()
 
     behind_the_cache(group, "a roll-out", group.roll_out)
 
@@ -136,7 +136,7 @@ def equal_names_in_two_namespaces(group):
 @case("ready-after-roll-out", dns_cache=True)
 def confirmed_writes_while_dns_lists_drained_pods_as_ready(group):
     group.start_new_pods_at_once()
-    group.install_with_ready_service()
+    group.install_and_await_listing()
 
     for _ in range(MAX_TRIES):
         await_fresh_answer(group)

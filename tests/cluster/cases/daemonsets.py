@@ -10,7 +10,7 @@ from stalls import await_stall, check_roll_out_goes_on, check_serving
 @case("daemonset-dns-outage", dns_cache=True, nodes=3)
 def a_roll_out_while_dns_is_down(group):
     group.become_daemonset()
-    group.install_with_ready_service()
+    group.install_and_await_listing()
     old_pods = group.pods()
 
     kill_dns(group)

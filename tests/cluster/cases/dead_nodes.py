@@ -71,7 +71,7 @@ def one_of_three_nodes_dies(group):
     confirm_writes_by(group, "ready")
     spread_over_nodes(group)
     evict_from_dead_nodes_at_once(group)
-    group.install_with_ready_service()
+    group.install_and_await_listing()
 
     node = group.rack.nodes[-1]
     [dead_pod] = group.pods_on(node)
@@ -103,7 +103,7 @@ def the_node_of_all_pods_dies(group):
     evict_from_dead_nodes_at_once(group)
 
     group.kubectl("cordon", second.name)
-    group.install_with_ready_service()
+    group.install_and_await_listing()
     group.kubectl("uncordon", second.name)
 
     old_writers = set(writes.writers(group.namespace))
@@ -119,7 +119,7 @@ def the_node_of_all_pods_dies(group):
 @case("cut-off-node", dns_cache=True, nodes=3)
 def a_node_is_cut_off_while_its_pod_writes_on(group):
     spread_over_nodes(group)
-    group.install_with_ready_service()
+    group.install_and_await_listing()
 
     node = group.rack.nodes[-1]
     node.unplug()
@@ -152,7 +152,7 @@ def cut_all_power(group):
 @case("power-cut", dns_cache=True, nodes=3, alone=True)
 def everything_loses_power(group):
     spread_over_nodes(group)
-    group.install_with_ready_service()
+    group.install_and_await_listing()
     old_writers = set(writes.writers(group.namespace))
     old_addresses = addresses(group.pods())
 

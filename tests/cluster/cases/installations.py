@@ -63,7 +63,7 @@ def injection_by_label(group):
     group.shell(f"sed s/GROUP/my-shop/ {group.repository}/deploy/injection/group.yaml | kubectl apply -f -")
     group.edit(lambda deployment, _: deployment["spec"]["template"]["metadata"]["labels"].update({"gossip-sidecar/group": "my-shop"}))
     group.list_components()
-    group.install_with_ready_service()
+    group.install_and_await_listing()
 
     group.roll_out()
     group.check_health("a roll-out")
@@ -158,7 +158,7 @@ def a_blue_green_change_keeps_the_map_and_the_services(group):
 
 @case("two-deployments")
 def a_second_deployment_joins_the_group(group):
-    group.install_with_ready_service()
+    group.install_and_await_listing()
 
     def become_worker(deployment, _):
         deployment["metadata"]["name"] = "worker"

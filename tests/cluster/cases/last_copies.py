@@ -1,4 +1,4 @@
-"""The README's install, without any further component, keeps its map through whatever replaces all of its pods."""
+"""The README's install, as it stands, keeps its map through whatever replaces all of its pods."""
 
 import contextlib
 import time

@@ -30,7 +30,7 @@ def kill_dns(group):
 def a_roll_out_while_dns_is_down(group, components):
     for component in components:
         group.add_component(component)
-    group.install_with_ready_service()
+    group.install_and_await_listing()
     old_pods = group.pods()
 
     kill_dns(group)
@@ -66,7 +66,7 @@ def can_reach(group, pod, other):
 @case("blocked-drain", ci=True, dns_cache=True, nodes=2)
 def a_drain_onto_a_node_that_is_cut_off(group):
     first, second = group.rack.nodes
-    install_on_first_node(group, group.install_with_ready_service)
+    install_on_first_node(group, group.install_and_await_listing)
     old_pods = group.pods()
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -111,7 +111,7 @@ def is_sidecar_ready(group, pod):
 @case("guest-beside-stall", ci=True, nodes=2)
 def a_job_does_not_release_a_stalled_roll_out(group):
     first, second = group.rack.nodes
-    install_on_first_node(group, group.install_with_ready_service)
+    install_on_first_node(group, group.install_and_await_listing)
     old_pods = group.pods()
 
     # The new pods and the Job's land on the node that is cut off.

@@ -63,7 +63,7 @@ def three_replicas_with_the_patch(group):
     write_block(group, replicas=3)
     uncomment_patch(group)
 
-    group.install_with_ready_service()
+    group.install_and_await_listing()
     check_spread(group, workers, 3, "installed")
     drain_each_worker(group, workers, 3)
 
@@ -72,7 +72,7 @@ def three_replicas_with_the_patch(group):
 def without_the_patch_only_a_third_replica_stays_pending(group):
     workers = prepare_site(group)
     write_block(group, replicas=2)
-    group.install_with_ready_service()
+    group.install_and_await_listing()
     drain_each_worker(group, workers, 2)
 
     write_block(group, replicas=3)

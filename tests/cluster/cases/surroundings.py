@@ -155,7 +155,7 @@ def istio_and_an_init_container_that_takes_its_time(group):
 @case("mesh-without-component")
 def the_mock_mesh_does_its_harm(group):
     group.set_replicas(1)
-    group.install_with_ready_service()
+    group.install_and_await_listing()
     old_pods = group.pods()
 
     inject_mock_mesh(group, LINKERD)
