@@ -1,16 +1,13 @@
 """The image of gossip-sidecar-minimal, in the place of the sidecar's."""
 
-import base64
 import concurrent.futures
 import contextlib
 import http.client
 import itertools
-import os
 import threading
 
 from harness import HANG_LIMIT_SECS
 from harness.report import check, eventually, same
-from harness.stage import Stage
 from image import check_size
 from pod import IMAGE, docker, group
 
@@ -25,15 +22,9 @@ CONNECTIONS = 200
 LARGE = b"x" * 2**20
 
 
-@contextlib.contextmanager
 def group_with_key(size, *flags):
-    """In the memory that the program's page names."""
-    with Stage() as stage:
-        keys = stage.file("gossip.keys", base64.b64encode(os.urandom(32)).decode())
-        keys.chmod(0o644)
-        key_flags = [f"--volume={keys}:/run/gossip.keys:ro", "--env=GOSSIP_KEY_FILE=/run/gossip.keys"]
-        with group(size, NO_SOCKET, "--memory=31m", "--memory-swap=31m", *key_flags, *flags, image=MINIMAL_IMAGE) as pods:
-            yield pods
+    """With the manifest's key, in the memory that the program's page names."""
+    return group(size, NO_SOCKET, "--memory=31m", "--memory-swap=31m", *flags, image=MINIMAL_IMAGE)
 
 
 def test_the_minimal_size():
