@@ -14,7 +14,7 @@ from harness.report import check, eventually, same
 from harness.sidecar import new_ip
 from harness.stage import Stage
 from harness.wait import until
-from programs import MINIMAL, MINIMAL_WITH_GLIBC, SIDECAR
+from programs import MINIMAL, MINIMAL_WITH_GLIBC, PEER_PORT, SIDECAR, connect, first_turn
 
 NO_ERROR, SERVER_FAILURE, NO_SUCH_NAME = 0, 2, 3
 TYPE_A = 1
@@ -214,6 +214,9 @@ def test_the_last_copy_waits_for_a_late_replacement():
         old.process.terminate()
         hand_over_ends = time.monotonic() + 5
         until("a look-up well after the hand-over", lambda: query_times[names[0]][-1] > hand_over_ends + 2)
+
+        answer = connect(stage, old, first_turn(), PEER_PORT).recv(4096)
+        check(answer.startswith(b"hello"), "the wait is not taken for a freeze, after which calls are refused", answer)
 
         zone[names[0]] = [old_ip, new_pod_ip]
         replacement = start_pod(stage, new_pod_ip, *names)

@@ -36,10 +36,12 @@ def hanging_peers(stage, count):
 
 
 class SlowLink:
-    """Another address of a node, through which a value of 1 MiB takes a minute."""
+    """Another address of a node, through which a value of 1 MiB takes a minute. A call may also take a while to get through."""
 
-    def __init__(self, stage, node):
+    def __init__(self, stage, node, delay_secs=0):
         self.ip = new_ip()
+        self.delay_secs = delay_secs
+        self.calls = 0
         self.sent_bytes = 0
         self.listener = stage.enter_context(socket.create_server((self.ip, PEER_PORT)))
         self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
@@ -50,6 +52,8 @@ class SlowLink:
         with contextlib.suppress(OSError):
             while True:
                 ends = [self.listener.accept()[0], socket.create_connection((node.ip, PEER_PORT))]
+                self.calls += 1
+                time.sleep(self.delay_secs)
                 for direction in [ends, ends[::-1]]:
                     threading.Thread(target=self.carry, args=direction, daemon=True).start()
 
@@ -215,6 +219,28 @@ def test_no_round_is_lost_to_dead_addresses():
         until(f"{rounds} rounds", lambda: called_by_steady.stat("nInSyncs") >= goal)
         calls = called_beside_dead.stat("nInSyncs") - before
         check(calls >= rounds / 2, f"beside {len(dead)} dead addresses, a node calls its peer in {calls} of {rounds} rounds")
+
+
+def test_a_round_ends_when_a_distant_peer_has_answered():
+    """Each peer answers only after the round has turned to a substitute. A second node, which calls a near peer, counts the rounds."""
+    rounds = 5
+    with Stage(SIDECAR) as stage:
+        called_by_steady, distant = lone_nodes(stage, 2)
+        links = [SlowLink(stage, distant, delay_secs=0.15) for _ in range(30)]
+
+        stage.binary = MINIMAL
+        stage.sidecar(new_ip(), SERVICE_DNS_NAME=called_by_steady.ip, SYNC_INTERVAL="2s")
+        stage.sidecar(new_ip(), SERVICE_DNS_NAME=",".join(it.ip for it in links), SYNC_INTERVAL="2s")
+
+        def calls_during(count):
+            goal, before = called_by_steady.stat("nInSyncs") + count, sum(it.calls for it in links)
+            until(f"{count} rounds", lambda: called_by_steady.stat("nInSyncs") >= goal)
+            return sum(it.calls for it in links) - before
+
+        # A new node calls all its peers.
+        calls_during(4)
+        calls = calls_during(rounds)
+        check(0 < calls < len(links), f"among {len(links)} distant peers, {rounds} rounds make {calls} calls")
 
 
 def test_a_job_is_a_guest():
