@@ -1,6 +1,5 @@
 """The README's install in a workload that has its own NetworkPolicy and PodDisruptionBudget."""
 
-import re
 import time
 
 import logs
@@ -38,10 +37,6 @@ def own_objects(label):
     return yaml.safe_load_all(OWN_OBJECTS.replace("LABEL", label))
 
 
-def with_line_for_policy(text):
-    return re.sub(r"# (?=allowPeers:)", "", text)
-
-
 def add_to_application(group, *objects):
     group.write("../my-shop/own.yaml", *objects)
     group.write("../my-shop/kustomization.yaml", {"resources": ["deployment.yaml", "own.yaml"]})
@@ -67,11 +62,8 @@ def install_with_kustomize(group):
 
 def install_with_helm(group):
     group.create(*own_objects("app.kubernetes.io/name"))
-
-    patch = group.repository / "deploy/example/helm.patch"
-    patch.write_text(with_line_for_policy(patch.read_text()))
     create_chart(group, **group.rack.placement)
-    add_values(group, {"gossip-sidecar": {"podDisruptionBudget": {"enabled": False}}})
+    add_values(group, {"gossip-sidecar": {"allowPeers": True, "podDisruptionBudget": {"enabled": False}}})
     group.shell(block("docs/HELM.md", "helm test"))
 
 
