@@ -216,7 +216,7 @@ def test_the_last_copy_waits_for_a_late_replacement():
         until("a look-up well after the hand-over", lambda: query_times[names[0]][-1] > hand_over_ends + 2)
 
         answer = connect(stage, old, first_turn(), PEER_PORT).recv(4096)
-        check(answer.startswith(b"hello"), "the wait is not taken for a freeze, after which calls are refused", answer)
+        check(b"lastwords" in answer, "the wait is not taken for a freeze, after which calls are refused", answer)
 
         zone[names[0]] = [old_ip, new_pod_ip]
         replacement = start_pod(stage, new_pod_ip, *names)
