@@ -14,7 +14,14 @@ from harness.report import check, eventually, same
 from harness.sidecar import new_ip
 from harness.stage import Stage
 from harness.wait import until
-from programs import MINIMAL, MINIMAL_WITH_GLIBC, PEER_PORT, SIDECAR, connect, first_turn
+from programs import (
+    MINIMAL,
+    MINIMAL_WITH_GLIBC,
+    PEER_PORT,
+    SIDECAR,
+    connect,
+    first_turn,
+)
 
 NO_ERROR, SERVER_FAILURE, NO_SUCH_NAME = 0, 2, 3
 TYPE_A = 1

@@ -259,17 +259,15 @@ def apply_present(group, install):
     return old_pods
 
 
-def check_refusal_stalls(group, install, old_pods, count):
+def check_refusal_stalls(group, old_pods, count):
     new_pod = await_stall(group, old_pods)
     check_serving(group, old_pods, count)
 
     done = group.try_program(new_pod, "health", "--ready")
     group.check(re.search("refuse each other.*GOSSIP_KEY_FILE", done.stdout + done.stderr), "`health --ready` names the key", done)
 
-    # The minimal program has no list of problems and remedies.
-    if install.program != MINIMAL:
-        lines = logs.lines(group.namespace, new_pod["metadata"]["name"])
-        group.check(any("accept, then send, then require" in line for line in lines), "the new pod's log names the steps", lines)
+    lines = logs.lines(group.namespace, new_pod["metadata"]["name"])
+    group.check(any("accept, then send, then require" in line for line in lines), "the new pod's log names the steps", lines)
 
 
 def catch_up(group, install, old_pods):
@@ -284,7 +282,7 @@ def skip_the_modes(group, install):
     group.create_key()
 
     old_pods = apply_present(group, install)
-    check_refusal_stalls(group, install, old_pods, 3)
+    check_refusal_stalls(group, old_pods, 3)
     catch_up(group, install, old_pods)
 
 
@@ -299,7 +297,7 @@ def skip_everything(group, install, pods_left):
     check_serving(group, old_pods, pods_left)
 
     group.create_key()
-    check_refusal_stalls(group, install, old_pods, pods_left)
+    check_refusal_stalls(group, old_pods, pods_left)
     catch_up(group, install, old_pods)
 
 
