@@ -1,11 +1,13 @@
 """A group of the last release has no key. It follows "Give a running group a key" in the changelog, or skips those steps."""
 
+import json
 import re
 import textwrap
 
 import logs
 import writes
 from case import case
+from cases.installations import inject
 from cases.minimal import read
 from cases.surroundings import run_guest_job
 from cases.upgrades import check_version
@@ -242,6 +244,37 @@ def with_a_key_already_and_a_suffix(group):
     until("an eviction", lambda: group.evict(group.pods()[0]))
 
 
+def with_injection(group):
+    """The steps of "Give injected groups a key"."""
+
+    def roll_out_with_label(mode):
+        patch = {"spec": {"template": {"metadata": {"labels": {"gossip-sidecar/key-mode": mode}}}}}
+        group.kubectl("patch", group.workload, "--type=merge", f"--patch={json.dumps(patch)}")
+        group.await_roll_out()
+
+    group.check_out(RELEASE)
+    inject(group, RELEASE.version)
+    group.apply()
+    group.set_landmark()
+    check_stranger_is_served(group, PLAIN)
+
+    group.shell(commands(PLAIN, "kubectl create secret"))
+    roll_out_with_label("accept")
+    check_version(group, RELEASE.version)
+
+    group.check_out()
+    inject(group, VERSION)
+    group.roll_out()
+    group.check_health("accept")
+
+    for label in ["send", None]:
+        roll_out_with_label(label)
+        group.check_health(f"with the label {label}")
+
+    delete_policies(group, PLAIN)
+    check_stranger_is_refused(group, PLAIN)
+
+
 # --- whoever skips them ---
 
 
@@ -315,6 +348,7 @@ if RELEASE:
     case("first-key-denial", COMPONENT)(behind_a_default_denial)
     case("first-key-denial-plain", PLAIN)(behind_a_default_denial)
     case("first-key-statefulset", dns_cache=True)(in_a_statefulset)
+    case("first-key-injection", dns_cache=True)(with_injection)
     case("first-key-present")(with_a_key_already_and_a_suffix)
 
     case("skipped-steps", COMPONENT, 3, dns_cache=True)(skip_everything)

@@ -6,7 +6,7 @@ import logs
 import yaml
 from case import case
 from harness.pages import block
-from project import commands_in_head, yaml_block
+from project import VERSION, commands_in_head, yaml_block
 from waits import until
 
 
@@ -49,20 +49,27 @@ def the_marked_blocks_in_a_chart(group):
     until("the budget to count the pods", lambda: group.get("poddisruptionbudgets", "apis/policy/v1")[0]["status"]["expectedPods"] == 3)
 
 
-@case("injection")
-def injection_by_label(group):
+def inject(group, version):
+    """Applies the checked-out admission policy and the group's objects, and labels the pods in deployment.yaml."""
     # In this version of Kubernetes the API is still in beta. The other cases' pods are to stay as they are.
     text = (group.repository / "deploy/injection/policy.yaml").read_text()
     policy, binding = yaml.safe_load_all(text.replace("admissionregistration.k8s.io/v1\n", "admissionregistration.k8s.io/v1beta1\n"))
+    policy["metadata"]["name"] = binding["metadata"]["name"] = binding["spec"]["policyName"] = group.namespace
     binding["spec"]["matchResources"] = {"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": group.namespace}}}
+
+    group.shell(f"sed s/GROUP/my-shop/ {group.repository}/deploy/injection/group.yaml | kubectl apply -f -")
     group.create(policy, binding)
 
     trial = ["run", "trial", "--image=pause:1", "--labels=gossip-sidecar/group=my-shop", "--dry-run=server", "--output=yaml"]
-    until("the policy to take effect", lambda: "name: gossip-sidecar" in group.try_kubectl(*trial).stdout)
+    until("the policy to take effect", lambda: f"gossip-sidecar:{version}" in group.try_kubectl(*trial).stdout)
 
-    group.shell(f"sed s/GROUP/my-shop/ {group.repository}/deploy/injection/group.yaml | kubectl apply -f -")
     group.edit(lambda deployment, _: deployment["spec"]["template"]["metadata"]["labels"].update({"gossip-sidecar/group": "my-shop"}))
     group.list_components()
+
+
+@case("injection")
+def injection_by_label(group):
+    inject(group, VERSION)
     group.install_and_await_listing()
 
     group.roll_out()
