@@ -10,7 +10,7 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// After this time, a second transfer may begin beside the first.
-const FIRST_PATIENCE: Duration = Duration::from_millis(100);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 
 const MAX_TRANSFERS: usize = 8;
 
@@ -57,8 +57,8 @@ fn time_until_next(running: &[Instant], now: Instant) -> Duration {
         return Duration::MAX;
     }
 
-    let patience = FIRST_PATIENCE * (1 << earlier.len());
-    patience.saturating_sub(now - latest)
+    let backoff = INITIAL_BACKOFF * (1 << earlier.len());
+    backoff.saturating_sub(now - latest)
 }
 
 impl Drop for Transfer<'_> {
@@ -88,7 +88,7 @@ mod tests {
         let slow = limit.begin(Duration::ZERO).unwrap();
 
         let first = limit.begin(Duration::from_secs(60)).unwrap();
-        assert!(first.began >= slow.began + FIRST_PATIENCE);
+        assert!(first.began >= slow.began + INITIAL_BACKOFF);
 
         drop(first);
         assert!(limit.begin(Duration::ZERO).is_some());
