@@ -5,7 +5,6 @@ import re
 from pathlib import Path
 
 from case import case
-from cases.installations import create_key
 from cases.snapshots import offer_folder
 from group import parse_export
 from harness.pages import block
@@ -42,7 +41,7 @@ def make_quiet_and_restricted(_, pod):
 def install(group, patches=()):
     group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=restricted")
     offer_folder(group, Path("/var/lib/volumes", group.namespace), group.rack.labels, claim=CRONJOB)
-    create_key(group)
+    group.create_key()
 
     group.give_application_own_folder()
     group.edit(make_quiet_and_restricted)

@@ -2,24 +2,15 @@
 
 import writes
 from case import case
-from cases.outages import kill_dns
+from cases.outages import check_roll_out_awaits_dns, kill_dns
 from project import yaml_block
-from stalls import await_stall, check_roll_out_goes_on, check_serving
+from stalls import await_stall
 
 
 @case("daemonset-dns-outage", dns_cache=True, nodes=3)
 def a_roll_out_while_dns_is_down(group):
     group.become_daemonset()
-    group.install_and_await_listing()
-    old_pods = group.pods()
-
-    kill_dns(group)
-    group.kubectl("rollout", "restart", group.workload)
-    await_stall(group, old_pods)
-    check_serving(group, old_pods, 2)
-
-    group.rack.dns.start()
-    check_roll_out_goes_on(group, old_pods, "DNS is back")
+    check_roll_out_awaits_dns(group, pods_left=2)
 
 
 @case("daemonset-before-dns", nodes=2)

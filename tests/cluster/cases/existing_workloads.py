@@ -7,7 +7,7 @@ import yaml
 from case import case
 from cases.changes import await_fresh_answer
 from cases.helm import add_values, create_chart
-from cases.installations import create_key, follow_readme
+from cases.installations import follow_readme
 from cases.surroundings import run_guest_job
 from group import addresses
 from harness.pages import block
@@ -111,7 +111,7 @@ def delete_all_pods(group):
 @case("workload-kustomize", install_with_kustomize, ci=True, dns_cache=True, nodes=2)
 @case("workload-helm", install_with_helm, ci=True, dns_cache=True, nodes=2)
 def the_readme_does_no_harm(group, install):
-    create_key(group)
+    group.create_key()
     install(group)
     group.set_landmark()
     check_added_policy(group)

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from case import case
 from cases.backups import CRONJOB, back_up, write_keys
-from cases.installations import create_key, service_uids
+from cases.installations import service_uids
 from cases.mirror import check_change_arrives, in_application, mirrored_text
 from cases.snapshots import SIDECAR_GID, offer_folder, provide_volume
 from cases.upgrades import check_version
@@ -52,7 +52,7 @@ def upgrade(group, release, *settings):
 
 
 def install_as_in_the_manual(group):
-    create_key(group)
+    group.create_key()
     group.shell(block("docs/HELM.md", "helm test"))
     group.set_landmark()
     group.check_health("the manual's steps")
@@ -105,7 +105,7 @@ def upgrade_from_the_last_release(group, values):
     present = group.read("my-shop/values.yaml")
     group.write("my-shop/values.yaml", present | {"gossip-sidecar": {"image": present["gossip-sidecar"]["image"]} | values})
 
-    create_key(group)
+    group.create_key()
     upgrade(group, "my-shop")
     group.set_landmark()
     check_version(group, RELEASE.version)
@@ -160,7 +160,7 @@ def a_backup_beside_a_release(group):
     """The application writes nothing, so that the keys can be counted."""
     create_chart(group, replicaCount=2, image={"repository": "pause", "tag": "1"})
     offer_folder(group, Path("/var/lib/volumes", group.namespace), group.rack.labels, claim=CRONJOB)
-    create_key(group)
+    group.create_key()
     upgrade(group, "my-shop")
     write_keys(group, {"a": "1", "b": "2"})
 
@@ -219,7 +219,7 @@ def another_namespace_an_assigned_user_and_a_budget_of_their_own(group):
     for template in (group.folder / "my-shop/templates").glob("*.yaml"):
         template.write_text(template.read_text().replace("\nmetadata:\n", "\nmetadata:\n  namespace: {{ .Values.namespaceOverride }}\n"))
 
-    create_key(group)
+    group.create_key()
     elsewhere = f"--namespace={group.case.namespaces[1]}"
     helm(group, "install", "my-shop", "./my-shop", "--wait", elsewhere, "--create-namespace")
     group.await_roll_out()
@@ -280,7 +280,7 @@ def the_move_to_another_release(group):
 @case("helm-too-small")
 def a_memory_limit_that_does_not_fit_the_map(group):
     create_chart(group, replicaCount=1)
-    create_key(group)
+    group.create_key()
     upgrade(group, "my-shop", "gossip-sidecar.maxStoreBytes=64MiB", "gossip-sidecar.memory=40Mi")
 
     done = attempt("helm", "test", "my-shop", **group.options)
@@ -298,7 +298,7 @@ def another_kind_with_token_and_defaults(group, kind):
     template.write_text(text.replace("replicas: {{ .Values.replicaCount }}", "serviceName: my-shop\n  replicas: 2" * (kind == "StatefulSet")))
     group.workload = f"{kind}/my-shop"
 
-    create_key(group)
+    group.create_key()
     group.kubectl("create", "configmap", "flags", "--from-literal=new-shop=on")
     group.kubectl("create", "secret", "generic", "tokens", "--from-literal=tokens=0123456789abcdef")
     group.kubectl("create", "secret", "generic", "read-tokens", "--from-literal=tokens=fedcba9876543210")
@@ -375,7 +375,7 @@ def the_removal_of_the_library_chart(group):
     create_chart(group, replicaCount=2, podSecurityContext={"fsGroup": SIDECAR_GID})
     add_values(group, {"gossip-sidecar": {"snapshots": {"enabled": True, "claim": {"create": True}}}})
     provide_volume(group)
-    create_key(group)
+    group.create_key()
     group.shell(block("docs/HELM.md", "helm test"))
     group.set_landmark()
 
@@ -425,7 +425,7 @@ def a_chart_that_cannot_be_edited(group, helm_program, words):
     shutil.copytree(ROOT / "tests/deploy/foreign-chart", group.folder / "my-shop")
     create_post_renderer(group)
     provide_volume(group)
-    create_key(group)
+    group.create_key()
 
     group.shell(install)
     said = group.shell(block("docs/HELM.md", "kubectl get deployments"))

@@ -10,13 +10,9 @@ from project import VERSION, commands_in_head, yaml_block
 from waits import until
 
 
-def create_key(group):
-    group.create_key()
-
-
 def follow_readme(group):
     """Creates the key, and writes the README's kustomization."""
-    create_key(group)
+    group.create_key()
     group.give_application_own_folder()
     group.write("kustomization.yaml", yaml_block("README.md", "components:"))
 

@@ -7,7 +7,6 @@ import writes
 from case import case
 from cases.changes import await_fresh_answer
 from cases.existing_workloads import REPLACEMENT_START_SECS
-from cases.installations import create_key
 from group import is_terminating
 from project import yaml_block
 from waits import until
@@ -25,7 +24,7 @@ def keeping_the_map(group, what):
 
 
 def install_on_one_node(group, replicas):
-    create_key(group)
+    group.create_key()
     group.set_replicas(replicas)
     group.give_application_own_folder()
     group.write("kustomization.yaml", yaml_block("README.md", "components:"))

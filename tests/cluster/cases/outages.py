@@ -30,13 +30,17 @@ def kill_dns(group):
 def a_roll_out_while_dns_is_down(group, components):
     for component in components:
         group.add_component(component)
+    check_roll_out_awaits_dns(group, pods_left=3)
+
+
+def check_roll_out_awaits_dns(group, pods_left):
     group.install_and_await_listing()
     old_pods = group.pods()
 
     kill_dns(group)
     group.kubectl("rollout", "restart", group.workload)
     await_stall(group, old_pods)
-    check_serving(group, old_pods, 3)
+    check_serving(group, old_pods, pods_left)
 
     group.rack.dns.start()
     check_roll_out_goes_on(group, old_pods, "DNS is back")

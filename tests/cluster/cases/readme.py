@@ -5,7 +5,7 @@ import re
 import yaml
 from case import case
 from cases.applications import run_on_schedule, supplied_job
-from cases.installations import create_key, follow_readme
+from cases.installations import follow_readme
 from cases.snapshots import provide_volume
 from group import parse_export
 from harness import ROOT
@@ -86,7 +86,7 @@ def the_four_steps_for_an_overlay_and_a_job_of_the_deployed_name(group):
 
 @case("readme-move")
 def a_running_group_that_keeps_its_name_moves_to_its_own_folder(group):
-    create_key(group)
+    group.create_key()
     group.customize(components=yaml_block("README.md", "components:")["components"])
     group.install()
     uids = {pod["metadata"]["uid"] for pod in group.pods()}

@@ -17,7 +17,6 @@ from cases.dead_nodes import (
     check_new_map,
     cut_all_power,
 )
-from cases.installations import create_key
 from cases.snapshots import (
     SAFE_AGE_SECS,
     processes_of,
@@ -58,7 +57,7 @@ def install_site(group):
     group.set_replicas(1)
     group.edit(lambda _, pod: pod["tolerations"].extend(IMPATIENT_TOLERATIONS))
 
-    create_key(group)
+    group.create_key()
     group.give_application_own_folder()
     write_pages_kustomization(group)
     group.install()
@@ -474,7 +473,7 @@ def the_manuals_cure_for_a_released_volume(group):
     until("the volume to be released", lambda: read_volume(".status.phase") == "Released")
 
     group.kubectl("create", "namespace", group.namespace)
-    create_key(group)
+    group.create_key()
     group.kubectl("apply", "-k", ".")
     until("the claim to be turned down", lambda: any(it["reason"] == "FailedBinding" for it in group.get("events")))
     phases = until("both pods", lambda: len(group.pods()) == 2 and {pod["status"]["phase"] for pod in group.pods()})

@@ -3,7 +3,6 @@
 import re
 
 from case import case
-from cases.installations import create_key
 from group import is_ready
 from harness.pages import block
 from waits import until
@@ -17,7 +16,7 @@ def prepare_site(group):
     group.kubectl("label", "node", control_plane.name, f"{CONTROL_PLANE}=")
     group.kubectl("taint", "node", control_plane.name, f"{CONTROL_PLANE}:NoSchedule")
 
-    create_key(group)
+    group.create_key()
     group.give_application_own_folder()
     return workers
 
