@@ -299,7 +299,7 @@ fn none_present(store: &Store, keys: &[String], wall: WallTime) -> Response {
 }
 
 /// The 503 or 507 for a write or deletion that the store has refused.
-fn refusal(store: &Store, refused: Put, wall: WallTime) -> Response {
+pub(super) fn refusal(store: &Store, refused: Put, wall: WallTime) -> Response {
     match refused {
         Put::Closed => Response::draining(),
         Put::EndOfTime => Response::problem(

@@ -33,3 +33,9 @@ absent_key "a conditional DELETE leaves a tombstone" http/handler.rs 'is_accepte
 absent_key "the tombstone comes before the fetch" http/handler.rs 'step == Ok(true) && self' 'self'
 mutation "absent key: a full store takes a tombstone" src/core/store/quota.rs ' && self.bytes + cost <= max_store_bytes' '' \
     --test core_tests store::tombstones
+
+backfill() {
+    mutation "restore: $1" src/core/store/map/backfill.rs "${@:2}" --test core_tests scenarios::backfill
+}
+backfill "a restored value counts as a new write" 'Version::of_backfill(self.backfilled, self.node())' 'self.clock.next(wall, None).unwrap()'
+backfill "a restored value replaces an earlier one" 'pairs.retain(|(key, _)| self.entry(key).is_none());' ''

@@ -1,7 +1,9 @@
 //! The status page of one key: its value, who wrote or deleted it and when, and its default.
 
 use super::links::{MAX_PARAMETER_BYTES, enclosing_folder, open_link, write_trail};
-use super::text::{MAX_HTML_BYTES, NOT_CAUGHT_UP, pod_name, readable_time, write_facts};
+use super::text::{
+    MAX_HTML_BYTES, NOT_CAUGHT_UP, pod_name, readable_age, readable_time, write_facts,
+};
 use super::value::{Shown, write_value};
 use crate::api::pod_names::PodNames;
 use crate::core::store::{Entry, Store, Timestamp, Version, WallTime};
@@ -50,7 +52,7 @@ struct KeyPage<'a> {
 
 impl KeyPage<'_> {
     fn write_deletion(&self, out: &mut String, version: Version) {
-        let age = self.age(version);
+        let age = readable_age(version, self.now);
         let time = readable_time(version.timestamp());
         let pod = self.writer(version);
         writeln!(
@@ -66,7 +68,7 @@ impl KeyPage<'_> {
         };
         let facts = [
             ("Size", size_of_value(entry)),
-            ("Age", self.age(entry.version)),
+            ("Age", readable_age(entry.version, self.now)),
             ("Time to live", time_to_live),
             ("Written by", self.writer(entry.version)),
             ("Written at", readable_time(entry.version.timestamp())),
@@ -81,10 +83,6 @@ impl KeyPage<'_> {
             out.push_str("<h2>Default</h2>\n<p>The value above hides this default.</p>\n");
             write_value(out, default, out.len() + MAX_HIDDEN_DEFAULT_BYTES);
         }
-    }
-
-    fn age(&self, version: Version) -> String {
-        readable_duration(self.now.ms_since(version.timestamp()))
     }
 
     fn writer(&self, version: Version) -> String {

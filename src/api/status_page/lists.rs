@@ -5,7 +5,8 @@
 
 use super::links::{MAX_PARAMETER_BYTES, SEPARATOR, enclosing_folder, open_link, write_trail};
 use super::text::{
-    MAX_HTML_BYTES, NAME_COLUMNS, NOT_CAUGHT_UP, escape, pod_name, write_excerpt, write_name,
+    MAX_HTML_BYTES, NAME_COLUMNS, NOT_CAUGHT_UP, escape, pod_name, readable_age, write_excerpt,
+    write_name,
 };
 use crate::api::listing::Listing;
 use crate::api::pod_names::PodNames;
@@ -189,7 +190,7 @@ impl KeyRows<'_> {
             write_excerpt(out, default, HIDDEN_DEFAULT_COLUMNS);
         }
 
-        let age = readable_duration(now.ms_since(entry.version.timestamp()));
+        let age = readable_age(entry.version, now);
         let writer = pod_name(entry.version.node(), Some(self.store.node()), self.names);
         writeln!(out, "<td class=number>{age}<td class=\"number pod\">{writer}</tr>");
     }

@@ -1,9 +1,9 @@
 //! Formats text for the status page: escapes arbitrary text and bytes for HTML.
 
 use crate::api::pod_names::PodNames;
-use crate::core::store::Timestamp;
+use crate::core::store::{Timestamp, Version};
 use crate::text::encoding::{Sink, leading_text};
-use crate::text::units::readable_size;
+use crate::text::units::{readable_duration, readable_size};
 use crate::text::unprintable::is_invisible;
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -102,6 +102,14 @@ pub fn write_facts(out: &mut String, facts: &[(&str, String)]) {
         out.push_str("</dd></div>");
     }
     out.push_str("</dl>\n");
+}
+
+/// How long ago an entry was written. A backup does not know that of its values.
+pub fn readable_age(version: Version, now: Timestamp) -> String {
+    if version.is_backfill() {
+        return "restored".to_owned();
+    }
+    readable_duration(now.ms_since(version.timestamp()))
 }
 
 /// A point in time as the log writes it, such as `2026-03-01T12:00:00.123Z`.

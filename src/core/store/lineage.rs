@@ -15,8 +15,8 @@ const RANDOM_BITS: u32 = 6;
 
 const HEX_DIGITS: usize = 12;
 
-/// The name of a map: when its first process started. Clocks may be wrong, so a client only
-/// compares lineages for equality.
+/// The name of a map: when its first process started. Clocks may be wrong, so only equality tells
+/// whether two lineages are of one map.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Lineage(u64);
 
@@ -28,6 +28,11 @@ impl Lineage {
         let unix_ms = wall.unix_ms().clamp(1, Timestamp::LAST_VALID.unix_ms());
         let random = u64::from(node) % (1 << RANDOM_BITS);
         Self((unix_ms << RANDOM_BITS) | random)
+    }
+
+    /// When the map began, by the clock of its first process. An unnamed map counts as very old.
+    pub fn began_at(self) -> Timestamp {
+        Timestamp::from_unix_ms(self.0 >> RANDOM_BITS)
     }
 
     /// Accepts what [`fmt::Display`] writes.

@@ -1,0 +1,84 @@
+//! `restore` on pods that have not heard of the latest writes: it fills the gaps, and undoes nothing.
+
+use super::{MINUTE_MS, SECOND_US, Tally, add_counts, settle, swarm};
+use crate::simulator::{Settings, Simulator};
+use fastrand::Rng;
+use std::collections::BTreeSet;
+
+const BACKUP: &[u8] = b"from the backup";
+const KEYS: usize = 40;
+
+fn key(number: usize) -> String {
+    format!("key {number}")
+}
+
+/// The applications write and delete keys, while pods restore all keys from a backup. The network is
+/// lossy and often split, and the clocks differ.
+fn restore_under_writes(seed: u64, tally: &mut Tally) {
+    let mut draw = Rng::with_seed(seed);
+    let nodes = draw.usize(2..=5);
+    let mut simulator = Simulator::new(Settings { seed, nodes, fail: 0.1, ..Settings::default() });
+    simulator.run_for(2 * SECOND_US);
+    simulator.jump_clock(0, draw.i64(-5 * MINUTE_MS..5 * MINUTE_MS));
+    if draw.bool() {
+        simulator.partition(&[0]);
+    }
+
+    let mut touched = BTreeSet::new();
+    for _ in 0..3 {
+        for number in [0; 5].map(|_| draw.usize(..KEYS)) {
+            let writer = draw.usize(..nodes);
+            simulator.put(writer, &key(number), b"from the application");
+            if draw.bool() {
+                simulator.delete(writer, &key(number));
+            }
+            touched.insert(number);
+        }
+
+        let restorer = draw.usize(..nodes);
+        for number in 0..KEYS {
+            let has_raced =
+                simulator.backfill(restorer, &key(number), BACKUP) && touched.contains(&number);
+            add_counts(tally, [("restored before a write arrived", u64::from(has_raced))]);
+        }
+        simulator.run_for(draw.u64(..SECOND_US));
+    }
+
+    settle(&mut simulator, 180 * SECOND_US);
+    for node in 0..nodes {
+        let store = &simulator.nodes[node].store;
+        for number in 0..KEYS {
+            let is_restored = store.get(&key(number), simulator.wall(node)) == Some(BACKUP);
+            assert_eq!(is_restored, !touched.contains(&number), "node {node}, key {number}");
+        }
+    }
+}
+
+#[test]
+fn a_restored_value_loses_against_any_write_or_deletion_on_any_pod() {
+    let tally = swarm("restores", 0..30, restore_under_writes);
+    assert!(tally["restored before a write arrived"] > 30, "{tally:?}");
+}
+
+/// The proof of deletion relies on the order of versions, in which restored values come first.
+#[test]
+fn after_a_long_absence_a_restored_key_is_gone_only_if_it_was_deleted() {
+    let settings = Settings { nodes: 3, tombstone_ttl_ms: 60_000, ..Settings::default() };
+    let mut simulator = Simulator::new(settings);
+    simulator.run_for(2 * SECOND_US);
+    for key in ["stays", "deleted"] {
+        simulator.backfill(0, key, BACKUP);
+    }
+    simulator.run_for(10 * SECOND_US);
+
+    simulator.partition(&[2]);
+    simulator.delete(0, "deleted");
+    simulator.backfill(1, "restored meanwhile", BACKUP);
+    simulator.run_for(180 * SECOND_US);
+    assert!(simulator.nodes[0].store.entry("deleted").is_none(), "the tombstone is still there");
+
+    simulator.heal();
+    assert!(simulator.run_until_equal(120 * SECOND_US));
+    let has = |key| simulator.nodes[2].store.get(key, simulator.wall(2)).is_some();
+    assert_eq!(["stays", "restored meanwhile", "deleted"].map(has), [true, true, false]);
+}
