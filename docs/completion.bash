@@ -5,15 +5,15 @@ _gossip_sidecar() {
     COMPREPLY=()
     if [ "$COMP_CWORD" = 1 ]; then
         # shellcheck disable=SC2207 # no command has a blank in it
-        COMPREPLY=($(compgen -W 'serve demo dev get put del list du watch mirror export import stats peers check health sizing keygen
-            help version' -- "$word"))
+        COMPREPLY=($(compgen -W 'serve demo dev get put del list du watch mirror export import restore stats peers check health sizing
+            keygen help version' -- "$word"))
     elif [[ $word == -* ]]; then
         # shellcheck disable=SC2207
         COMPREPLY=($(compgen -W '--server --keys --prefix --separator --all --dry-run --encoded --null --json --values --changed --until
-            --output --no-defaults --expect-keys --salvage --from --ttl --replicas --wait --if-match --if-absent --empty
+            --output --no-defaults --with-ttl --force --salvage --from --ttl --replicas --wait --if-match --if-absent --empty
             --exec --check --reload-url --reload-process --reload-signal --time-limit --plain-files --file-mode
             --once --settle --service --ready' -- "$word"))
-    elif [ "$command" = import ] || [ "${COMP_WORDS[COMP_CWORD - 1]}" = --output ]; then
+    elif [ "$command" = import ] || [ "$command" = restore ] || [ "${COMP_WORDS[COMP_CWORD - 1]}" = --output ]; then
         while read -r file; do COMPREPLY+=("$file"); done < <(compgen -f -- "$word")
     else
         case $command in

@@ -183,6 +183,10 @@ impl CommandLine {
             "export" if matches!(self.option("output"), Some("" | "-")) => {
                 "--output needs the name of a file; without it, export prints to standard output"
             }
+            "export" if self.option("output").is_some_and(is_name_of_format) => {
+                "--output takes the name of a file, not of a format, and export always writes \
+                 JSON lines: give a name such as map.ndjson"
+            }
             "check" if has("server") && has("service") => "--server cannot be used with --service",
             "get" | "del" | "watch" if has("prefix") && has("encoded") => {
                 "--encoded applies to keys, not to --prefix"
@@ -192,6 +196,16 @@ impl CommandLine {
         };
         Some(message)
     }
+}
+
+/// Whether this is what kubectl and similar programs take after `--output`.
+fn is_name_of_format(word: &str) -> bool {
+    const FORMATS: &str = "json ndjson jsonl yaml yml csv tsv text table wide name raw jsonpath \
+                           go-template template custom-columns";
+
+    // Some formats take an argument, as in `jsonpath={.key}`.
+    let name = word.split('=').next().unwrap_or_default();
+    FORMATS.split(' ').any(|format| format.eq_ignore_ascii_case(name))
 }
 
 /// If a flag is repeated, its last value counts.

@@ -37,6 +37,7 @@ def by_key(exported):
     """The lines of an export by their keys. A ttl is in minutes, rounded to tens, since it runs down meanwhile."""
     lines = [json.loads(line) for line in exported.splitlines()]
     for line in lines:
+        line.pop("expiresMs", None)  # The release does not write it.
         if "ttl" in line:
             line["ttl"] = round(int(line["ttl"].removesuffix("ms")) / 60_000, -1)
     return {line.pop("key"): line for line in lines}

@@ -343,7 +343,7 @@ COMMANDS = [
     ["export", "dir/"],
     ["import", b""],
     ["import", "--expect-keys", b""],
-    ["import", "--expect-keys", b'{"key":"f","value":"6","ttl":"3600000ms"}\n{"key":"g","value":"7","default":true}\n'],
+    ["import", b'{"key":"f","value":"6","ttl":"3600000ms"}\n{"key":"g","value":"7","default":true}\n'],
     ["import", '{"key":"h","value":"é"}\r\n'.encode("utf-16")],
     ["import", b'{"key":"i","value":"8"}\nmalformed\n'],
     ["import", b'{"key":"%s","value":"too long a key"}\n{"key":"j","value":"9"}\n' % (b"k" * 2000)],
@@ -441,7 +441,7 @@ def command_line(binary, place, on_socket=False):
             words = [word for word in command if isinstance(word, str)]
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
-            out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
+            out = re.sub(rb'(?<="ttl":")\d+', b"X", out).replace(b',"expiresMs":X', b"")  # That member is an addition.
             # The tombstones that `du` counts are those of the whole map, of which some expire.
             out = re.sub(rb' +\d+ +\d+(?=  deleted keys)|(?<="deleted":)\{"keys":\d+,"bytes":\d+\}', b"X", out)
             seen[f"{number} {command}"[:200]] = {"exit code": code, "prints": out, "complains": bool(err)}

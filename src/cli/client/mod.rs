@@ -79,6 +79,11 @@ impl<'a> ApiClient<'a> {
         self.send(ClientRequest { method: "HEAD", target, headers: &[], body: &[] })
     }
 
+    /// A POST without the command's options for writes.
+    pub fn post(&self, target: &str, body: &[u8]) -> CommandResult<ClientResponse> {
+        self.send(ClientRequest { method: "POST", target, headers: &[], body })
+    }
+
     pub fn delete(&self, target: String) -> CommandResult<ClientResponse> {
         self.write("DELETE", target, None, &[])
     }

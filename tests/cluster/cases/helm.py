@@ -349,7 +349,7 @@ def remove_sidecar(group, helm_program="helm"):
     add_cron_job(group)
 
     group.shell(block("docs/HELM.md", "export --no-defaults"))
-    exported = parse_export((group.folder / "map.ndjson").read_text())
+    exported = parse_export(max(group.folder.glob("last-map-*.ndjson")).read_text())
     group.check(exported.get("landmark") == "here", "the export has the map", list(exported)[:5])
 
     said = group.shell(block("docs/HELM.md", "kubectl get cronjobs"))

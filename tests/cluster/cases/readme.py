@@ -145,7 +145,7 @@ def the_removal_leaves_the_export_and_the_application(group):
     export, removal, last_step, *_ = [it for it in blocks("docs/KUBERNETES.md", "sh") if it in page]
 
     group.paste(export)
-    exported = parse_export((group.folder / "../last-map.ndjson").read_text())
+    exported = parse_export(max(group.folder.parent.glob("last-map-*.ndjson")).read_text())
     group.check("landmark" in exported, "the export has the map", exported)
 
     group.paste(removal)

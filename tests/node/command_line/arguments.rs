@@ -33,6 +33,7 @@ fn help_lists_every_command_and_every_setting_with_its_default() {
             "list [PREFIX]",
             "export [PREFIX]",
             "import",
+            "restore",
             "watch KEY",
             "mirror PREFIX DIR",
             "stats",

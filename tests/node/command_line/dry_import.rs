@@ -2,33 +2,30 @@
 
 use super::{assert_fails, assert_notes, run_client, saved_forms, stderr};
 use crate::support::{Node, fresh_address, run_with_input};
-use std::io::ErrorKind;
-use std::net::TcpListener;
 use std::process::Output;
 
 const RECORD: &str = "{\"key\":\"a\",\"value\":\"1\"}\n";
 
-/// The sidecar that the command is given must not be called.
+/// Without a sidecar, and without the token for one.
 fn dry_run(options: &[&str], input: &[u8]) -> Output {
-    let listener = TcpListener::bind(fresh_address()).unwrap();
-    listener.set_nonblocking(true).unwrap();
-    let server = listener.local_addr().unwrap().to_string();
-
+    let server = fresh_address().to_string();
     let arguments = [&["import", "--dry-run", "--server", &server], options].concat();
-    let output = run_with_input(&arguments, &[("API_TOKEN_FILE", "/absent")], input);
-    assert_eq!(listener.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
-    output
+    run_with_input(&arguments, &[("API_TOKEN_FILE", "/absent")], input)
 }
 
 #[track_caller]
 pub fn assert_predicts_import(options: &[&str], input: &[u8]) {
     let node = Node::alone(&[]);
+    let with_sidecar = run_client(&node, &[&["import", "--dry-run"], options].concat(), input);
+    assert_eq!(node.count("storeBytes"), 0);
+
     let imported = run_client(&node, &[&["import"], options].concat(), input);
     assert!(imported.status.success(), "{}", stderr(&imported));
 
     let keys = format!("would import {} key", node.count("keys"));
     let bytes = format!(" {} bytes", node.count("storeBytes") - node.count("tombstoneBytes"));
-    assert_notes(&dry_run(options, input), &[&keys, &bytes]);
+    assert_notes(&with_sidecar, &[&keys, &bytes]);
+    assert_notes(&dry_run(options, input), &[&keys, &bytes, "those were not checked"]);
 }
 
 #[test]
@@ -37,12 +34,10 @@ fn keys_and_room_are_counted_as_the_sidecar_counts_them() {
     let mut export: String = (0..2_500).map(|n| record(&(n % 1_500).to_string(), "1")).collect();
     export += &record("7", &format!("\"{}\"", "long ".repeat(120_000)));
     export += &record("8", &format!("\"{:050}\",\"ttl\":\"1h\"", 8));
-    export += &record("default", "\"on\",\"default\":true");
 
-    for options in [&[][..], &["--prefix", "flags/"], &["--ttl", "1h"], &["--expect-keys"]] {
+    for options in [&[][..], &["--prefix", "flags/"], &["--ttl", "1h"]] {
         assert_predicts_import(options, export.as_bytes());
     }
-    assert_predicts_import(&[], b"");
 }
 
 #[test]
@@ -76,7 +71,7 @@ fn it_fails_as_import_does() {
         (&["--from", "etcd"], RECORD.as_bytes(), 2),
         (&["--from", "redis"], RECORD.as_bytes(), 2),
         (&["/absent"], b"", 2),
-        (&["--expect-keys"], b"", 1),
+        (&[], b"", 1),
     ] {
         let imported = run_client(&node, &[&["import"], options].concat(), input);
         assert_fails(&imported, code, &[]);
@@ -88,7 +83,45 @@ fn it_fails_as_import_does() {
 }
 
 #[test]
-fn only_the_limits_of_every_sidecar_are_checked() {
+fn it_fails_if_the_sidecar_would_refuse_a_key() {
+    let record = |key: &str, bytes| format!(r#"{{"key":"{key}","value":"{}"}}"#, "v".repeat(bytes));
+    let records = |prefix: &str| -> String {
+        (0..40).map(|number| record(&format!("{prefix}{number}"), 1_000) + "\n").collect()
+    };
+    let node = Node::alone(&[("MAX_STORE_BYTES", "64KiB"), ("MAX_VALUE_BYTES", "4KiB")]);
+    assert!(run_client(&node, &["import"], records("old").as_bytes()).status.success());
+
+    // A key that is replaced frees its room, but only once.
+    for (input, code) in [
+        (records("old"), 0),
+        (record(&"k".repeat(1_025), 1), 1),
+        (record("large", 5_000), 1),
+        (records("old").repeat(2) + &records("new"), 1),
+    ] {
+        for command in [&["import", "--dry-run"][..], &["import"]] {
+            let output = run_client(&node, command, input.as_bytes());
+            assert_eq!(output.status.code(), Some(code), "{command:?}: {}", stderr(&output));
+        }
+    }
+}
+
+#[test]
+fn keys_that_an_import_skips_are_not_counted() {
+    let input = r#"{"key":"a","value":"1","default":true}
+                   {"key":"b","value":"1","ttl":"1h","expiresMs":1}"#;
+    let said = stderr(&dry_run(&[], input.as_bytes()));
+    assert!(said.contains("would import 0 keys, taking 0 bytes"), "{said}");
+}
+
+#[test]
+fn of_very_many_keys_the_count_is_an_upper_bound() {
+    let records: String =
+        (0..200_001).map(|n| format!("{{\"key\":\"{n}\",\"value\":1}}\n")).collect();
+    assert_notes(&dry_run(&[], records.as_bytes()), &["would import up to 200001 keys"]);
+}
+
+#[test]
+fn without_a_sidecar_only_the_limits_of_every_sidecar_are_checked() {
     let with_key_of = |bytes| format!("{{\"key\":\"{}\",\"value\":1}}\n", "k".repeat(bytes));
     assert_notes(&dry_run(&[], with_key_of(65_536).as_bytes()), &["would import 1 key"]);
 

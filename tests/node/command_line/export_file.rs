@@ -1,10 +1,10 @@
 //! `export --output`: the file is whole, or all is as it was.
 
 use super::mirror::disk::Disk;
-use super::{assert_fails, assert_notes, run_client, stdout_of};
+use super::{assert_fails, assert_notes, run_client, stdout, stdout_of};
 use crate::support::{
-    Cluster, Node, Scratch, binary, binary_path, clean_command, fresh_address, run, run_script,
-    skip, wait_until,
+    Cluster, HANG_LIMIT, Node, Scratch, binary, binary_path, clean_command, fresh_address, run,
+    run_script, skip, wait_until,
 };
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -62,15 +62,54 @@ fn the_file_has_what_export_prints_and_only_its_owner_can_read_it() {
 }
 
 #[test]
-fn a_map_without_written_keys_gives_an_empty_file() {
+fn an_export_without_keys_replaces_no_file_that_has_some() {
     let defaults = Scratch::new();
     defaults.file("flag", "on");
     let node = Node::alone(&[("DEFAULTS_DIR", &defaults.path)]);
     let backup = Backup::new();
+    let export = || run_client(&node, &["export", "--no-defaults", "--output", &backup.path], b"");
 
-    let output = run_client(&node, &["export", "--no-defaults", "--output", &backup.path], b"");
-    assert_notes(&output, &["exported 0 keys"]);
+    assert_fails(&export(), 1, &["not replaced", "has no keys", "remove it"]);
+    backup.assert_holds_only(EARLIER);
+
+    fs::remove_file(&backup.path).unwrap();
+    assert_notes(&export(), &["exported 0 keys"]);
     backup.assert_holds_only("");
+}
+
+#[test]
+fn the_export_of_a_lost_map_does_not_replace_the_one_from_before() {
+    let backup = Backup::new();
+    assert_notes(&backup.export(&filled_node()), &["exported 3001 keys"]);
+    let before_the_loss = fs::read_to_string(&backup.path).unwrap();
+
+    let node = Node::alone(&[]);
+    node.write("new", "key");
+    assert_fails(&backup.export(&node), 1, &["not replaced", "begun anew", "restore"]);
+    backup.assert_holds_only(&before_the_loss);
+
+    assert!(run_client(&node, &["restore", &backup.path], b"").status.success());
+    assert_notes(&backup.export(&node), &["exported 3002 keys"]);
+
+    // Within one map, keys go only because somebody wants that.
+    run_client(&node, &["del", "--prefix", "key/"], b"");
+    assert_notes(&backup.export(&node), &["exported 2 keys"]);
+}
+
+#[test]
+fn the_name_of_a_format_is_not_taken_for_that_of_a_file() {
+    let node = filled_node();
+    let folder = Scratch::new();
+    let export = |output: &str| {
+        let arguments = ["export", "--output", output, "--server", &node.http.to_string()];
+        binary().args(arguments).current_dir(&folder.path).output().unwrap()
+    };
+
+    for format in ["json", "JSON", "yaml", "ndjson", "wide", "jsonpath={.key}"] {
+        assert_fails(&export(format), 2, &["not of a format"]);
+    }
+    assert_eq!(fs::read_dir(&folder.path).unwrap().count(), 0);
+    assert_notes(&export("./json"), &["exported"]);
 }
 
 #[test]
@@ -119,6 +158,10 @@ fn a_guest_or_a_pod_is_exported_only_once_it_has_the_map() {
         assert_fails(&backup.export(&node), 1, &["may be incomplete", "may lack keys"]);
         backup.assert_holds_only(EARLIER);
 
+        let printed = run_client(&node, &["export"], b"");
+        assert_eq!(printed.status.code(), Some(1));
+        assert_eq!(stdout(&printed), "{\"key\":\"key\",\"value\":\"value\"}\n");
+
         let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &addresses.list_of(&[1]))]);
         wait_until("the export succeeds", || backup.export(&node).status.success());
         backup.assert_holds_only(&stdout_of(&node, &["export"]));
@@ -135,7 +178,9 @@ fn a_sidecar_that_is_too_small_for_the_map_is_not_exported() {
     wait_until("the record is refused", || small.count("full") == 1);
 
     let backup = Backup::new();
-    assert_fails(&backup.export(&small), 1, &["may be incomplete", "MAX_STORE_BYTES"]);
+    for output in [backup.export(&small), run_client(&small, &["export"], b"")] {
+        assert_fails(&output, 1, &["may be incomplete", "MAX_STORE_BYTES"]);
+    }
     backup.assert_holds_only(EARLIER);
 }
 
@@ -154,14 +199,19 @@ impl HalfwayExport {
         let command = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
 
         let mut export = Self { command, connection: BufReader::new(listener.accept().unwrap().0) };
-        export.expect("/stats");
-        export.respond("", "node=1\n");
-        export.expect("/problems");
-        export.respond("", "");
+        export.answer_questions("node=1\n");
         export.expect("/map");
         export.respond("Has-More: true\r\n", &"{\"key\":\"a\",\"value\":\"b\"}\n".repeat(1_000));
         export.expect("after=a");
         export
+    }
+
+    /// The fake sidecar's clock shows the second second of 1970.
+    fn answer_questions(&mut self, stats: &str) {
+        self.expect("/stats");
+        self.respond("", stats);
+        self.expect("/problems");
+        self.respond("Cluster-Time: 1000\r\n", "");
     }
 
     fn expect(&mut self, target: &str) {
@@ -184,6 +234,20 @@ impl HalfwayExport {
 }
 
 #[test]
+fn the_end_of_a_key_is_told_by_the_clock_of_the_sidecar() {
+    let backup = Backup::new();
+    let mut export = HalfwayExport::start(&backup);
+    export.respond("Has-More: false\r\n", "{\"key\":\"b\",\"value\":\"\",\"ttlMs\":5000}\n");
+    export.answer_questions("node=1\n");
+    assert_notes(&export.hang_up(), &["exported 1001 keys"]);
+
+    let file = fs::read_to_string(&backup.path).unwrap();
+    let (_, expires_ms) = file.split_once(r#""ttl":"5000ms","expiresMs":"#).unwrap();
+    let expires_ms: u128 = expires_ms.trim_end_matches("}\n").parse().unwrap();
+    assert!((6_000..6_000 + HANG_LIMIT.as_millis()).contains(&expires_ms), "{expires_ms}");
+}
+
+#[test]
 fn a_sidecar_that_dies_halfway_changes_nothing() {
     let backup = Backup::new();
 
@@ -196,10 +260,7 @@ fn a_sidecar_that_restarts_between_two_pages_changes_nothing() {
     let backup = Backup::new();
     let mut export = HalfwayExport::start(&backup);
     export.respond("Has-More: false\r\n", "");
-    export.expect("/stats");
-    export.respond("", "node=2\n");
-    export.expect("/problems");
-    export.respond("", "");
+    export.answer_questions("node=2\n");
 
     assert_fails(&export.hang_up(), 1, &["may be incomplete", "restarted"]);
     backup.assert_holds_only(EARLIER);

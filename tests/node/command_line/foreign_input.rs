@@ -103,7 +103,7 @@ fn what_is_left_out_or_may_be_misread_is_named_once() {
         assert!(error.starts_with("gossip-sidecar: line 2: "), "{error}");
         assert!(error.contains(warning), "{error}");
         assert_eq!(error.lines().count(), 2, "one warning and the summary: {error}");
-        assert_eq!(output.status.code(), Some(0));
+        assert_eq!(output.status.success(), !map.is_empty(), "{error}");
         assert_eq!(stored, map);
     }
 }

@@ -2,63 +2,112 @@
 
 use super::terminal::on_terminal;
 use super::{
-    Scratch, assert_fails, assert_notes, run_client, saved_forms, spawn, stderr, stdout_of,
-    ttl_secs, utf16,
+    Scratch, assert_fails, assert_notes, line, line_with, run_client, saved_forms, spawn, stderr,
+    stdout_of, ttl_secs, utf16,
 };
-use crate::support::{KIB, MIB, Node};
+use crate::support::{KIB, MIB, Node, wait_until};
 use std::io::Write;
-
-/// A line as `export` prints it.
-fn line(key: &str, value: &str) -> String {
-    line_with(key, value, "")
-}
-
-/// Like [`line`], with more JSON members, each preceded by a comma.
-fn line_with(key: &str, value: &str, members: &str) -> String {
-    format!("{{\"key\":\"{key}\",\"value\":\"{value}\"{members}}}\n")
-}
 
 /// Imports the input, and asserts that the command succeeds with this summary.
 fn import(node: &Node, input: &str, summary: &str) {
-    assert_notes(&run_client(node, &["import", "--expect-keys"], input.as_bytes()), &[summary]);
+    assert_notes(&run_client(node, &["import"], input.as_bytes()), &[summary]);
 }
 
 #[test]
-fn empty_input_is_reported_and_can_be_an_error() {
+fn input_without_a_key_is_an_error() {
     let node = Node::alone(&[]);
-    let output = run_client(&node, &["import"], b"");
-    assert_notes(&output, &["imported 0 keys", "kubectl exec needs -i"]);
-    assert_fails(&run_client(&node, &["import", "--expect-keys"], b"\n"), 1, &["imported 0 keys"]);
+    let empty_file = Scratch::new();
+
+    for command in [&["import"][..], &["import", "--dry-run"], &["restore"]] {
+        for input in ["", "\n", "\u{feff}\r\n", "[]", "{}"] {
+            let output = run_client(&node, command, input.as_bytes());
+            assert_fails(&output, 1, &["kubectl exec needs -i"]);
+        }
+
+        let path = empty_file.file("export", "");
+        let output = run_client(&node, &[command, &[&path]].concat(), b"");
+        assert_fails(&output, 1, &["the file has no keys"]);
+    }
 }
 
 #[test]
-fn ttls_and_defaults_survive() {
-    let [old, new] = [Scratch::new(), Scratch::new()];
-    for key in ["same", "other", "missing"] {
-        old.file(key, "1");
-    }
-    new.file("same", "1");
-    new.file("other", "2");
-    let [from, to] = [&old, &new].map(|dir| Node::alone(&[("DEFAULTS_DIR", &dir.path)]));
-
+fn ttls_survive() {
+    let [from, to] = [Node::alone(&[]), Node::alone(&[])];
     stdout_of(&from, &["put", "hour", "v", "--ttl", "1h"]);
     stdout_of(&from, &["put", "day", "v", "--ttl", "24h"]);
+    from.write("lasting", "v");
     let exported = stdout_of(&from, &["export"]);
-    assert!(exported.contains(&line_with("same", "1", ",\"default\":true")), "{exported}");
 
-    let said = stderr(&run_client(&to, &["import"], exported.as_bytes()));
-    assert!(said.contains("imported 4 keys; skipped 1 key with the same default"), "{said}");
-    let is_named = |key| said.contains(&format!("{key:?} was a default"));
-    assert_eq!(["same", "other", "missing"].map(is_named), [false, true, true], "{said}");
-
+    import(&to, &exported, "imported 3 keys");
     let hours = |key| ttl_secs(&to, key).map(|secs| secs.div_ceil(3600));
-    assert_eq!(["hour", "day", "other"].map(hours), [Some(1), Some(24), None]);
-    assert_eq!(to.client().get("/map/same").header("Default"), Some("true"));
-    assert_eq!([to.read("other"), to.read("missing")], ["1", "1"]);
+    assert_eq!(["hour", "day", "lasting"].map(hours), [Some(1), Some(24), None]);
 
     // `--ttl` is an upper limit: the shorter TTL stays.
     assert!(run_client(&to, &["import", "--ttl", "2h"], exported.as_bytes()).status.success());
-    assert_eq!(["hour", "day", "other"].map(hours), [Some(1), Some(2), Some(2)]);
+    assert_eq!(["hour", "day", "lasting"].map(hours), [Some(1), Some(2), Some(2)]);
+}
+
+#[test]
+fn a_key_ends_when_it_would_have_ended() {
+    let [from, to] = [Node::alone(&[]), Node::alone(&[])];
+    stdout_of(&from, &["put", "long", "v", "--ttl", "1h"]);
+
+    // On a busy machine, a short-lived key can expire before it is exported.
+    let mut exported = String::new();
+    wait_until("the export has the short-lived key", || {
+        stdout_of(&from, &["put", "short", "v", "--ttl", "500ms"]);
+        exported = stdout_of(&from, &["export"]);
+        exported.contains("short")
+    });
+    wait_until("the key has expired", || from.get("short").is_none());
+
+    let said = stderr(&run_client(&to, &["import"], exported.as_bytes()));
+    assert!(said.ends_with("imported 1 key; skipped 1 key whose time is over\n"), "{said}");
+    assert_eq!(to.get("short"), None);
+    assert!(ttl_secs(&to, "long").is_some_and(|secs| secs < 3600));
+}
+
+#[test]
+fn a_clock_that_is_behind_the_export_gives_no_key_more_time_than_it_had() {
+    let node = Node::alone(&[]);
+    let in_2100 = r#","expiresMs":4102444800000"#;
+    import(&node, &line_with("k", "v", &format!(r#","ttl":"3600000ms"{in_2100}"#)), "imported 1");
+    assert_eq!(ttl_secs(&node, "k").map(|secs| secs.div_ceil(3600)), Some(1));
+
+    import(&node, &line_with("k", "v", in_2100), "imported 1");
+    assert_eq!(ttl_secs(&node, "k").map(|secs| secs.div_ceil(24 * 3600)), Some(366));
+
+    for invalid in [r#""soon""#, "-1", "1.5", "true"] {
+        let input = line_with("k", "v", &format!(r#","expiresMs":{invalid}"#));
+        let output = run_client(&node, &["import"], input.as_bytes());
+        assert_fails(&output, 2, &["line 1", "invalid expiresMs"]);
+    }
+}
+
+#[test]
+fn a_default_becomes_a_value_only_in_a_group_that_has_no_defaults() {
+    let [old, new] = [Scratch::new(), Scratch::new()];
+    for key in ["same", "edited", "removed"] {
+        old.file(key, "1");
+    }
+    new.file("same", "1");
+    new.file("edited", "2");
+    let [from, to] = [&old, &new].map(|dir| Node::alone(&[("DEFAULTS_DIR", &dir.path)]));
+
+    let exported = stdout_of(&from, &["export"]);
+    assert!(exported.contains(&line_with("same", "1", ",\"default\":true")), "{exported}");
+
+    import(&to, &exported, "imported 0 keys; skipped 3 keys with only a default");
+    assert_eq!(["same", "edited", "removed"].map(|key| to.read(key)), ["1", "2", "(absent)"]);
+
+    // A Job does not mount the defaults of its group.
+    let guest = Node::alone(&[("GUEST", "true"), ("READY_TIMEOUT", "0s")]);
+    import(&guest, &exported, "imported 0 keys; skipped 3 keys with only a default");
+
+    let without_defaults = Node::alone(&[]);
+    let said = stderr(&run_client(&without_defaults, &["import"], exported.as_bytes()));
+    assert!(said.contains("imported 3 keys; 3 keys had only a default"), "{said}");
+    assert_eq!(without_defaults.read("edited"), "1");
 }
 
 #[test]
@@ -154,7 +203,10 @@ fn the_longest_value_fits_however_it_is_escaped_and_a_far_longer_line_is_skipped
 
     let output = run_client(&node, &["import"], input.as_bytes());
     let error = stderr(&output);
-    assert!(error.contains("line 2: not imported") && error.contains("524288 bytes"), "{error}");
+    assert!(
+        error.contains("line 2: the key does not fit") && error.contains("524288 bytes"),
+        "{error}"
+    );
     assert_eq!((output.status.code(), node.count("keys")), (Some(1), 2), "{error}");
     assert_eq!(node.get("escaped"), Some(vec![0; 512 * KIB]));
 }

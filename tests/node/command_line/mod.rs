@@ -20,6 +20,7 @@ mod mirror;
 mod export_file;
 mod import;
 pub mod dry_import;
+mod restore;
 mod foreign_input;
 mod terminal;
 mod environment;
@@ -96,6 +97,16 @@ fn assert_fails(output: &Output, code: i32, named: &[&str]) {
 #[track_caller]
 fn assert_notes(output: &Output, named: &[&str]) {
     assert_fails(output, 0, named);
+}
+
+/// A line as `export` prints it.
+fn line(key: &str, value: &str) -> String {
+    line_with(key, value, "")
+}
+
+/// Like [`line`], with more JSON members, each preceded by a comma.
+fn line_with(key: &str, value: &str, members: &str) -> String {
+    format!("{{\"key\":\"{key}\",\"value\":\"{value}\"{members}}}\n")
 }
 
 /// The time that a key has left to live; `None` if it does not expire.

@@ -196,7 +196,8 @@ fn what_is_exported_can_be_imported() {
     let before = from.count("nGoodHttpReqs");
     let exported = stdout_of(&from, &["export"]);
     assert_eq!(exported.lines().count(), 1_503);
-    assert_eq!(from.count("nGoodHttpReqs") - before, 4, "the problems, two pages and /stats");
+    let requests = from.count("nGoodHttpReqs") - before;
+    assert_eq!(requests, 7, "two pages, the state before and after them, and this count");
     assert!(!exported.contains("version") && !exported.contains("origin"), "no versions");
 
     // Blank lines between the records are ignored.

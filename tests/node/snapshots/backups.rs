@@ -47,11 +47,25 @@ fn a_backup_comes_back_as_new_writes_although_its_keys_were_deleted_since() {
 
     let output = import(&node, &backup);
     assert_eq!(output.status.code(), Some(0));
-    assert_eq!(String::from_utf8_lossy(&output.stderr), "gossip-sidecar: imported 1499 keys\n");
+    let summary = "gossip-sidecar: imported 1499 keys; skipped 1 key whose time is over\n";
+    assert_eq!(String::from_utf8_lossy(&output.stderr), summary);
     assert_eq!(node.count("keys"), 1_500);
     assert_eq!(node.get("key-1").unwrap(), b"two\nlines \xff");
     assert_eq!([node.read("key-2"), node.read("key-3")], ["(absent)"; 2]);
     assert!(node.client().get("/map/hour").header("Ttl").is_some());
+}
+
+#[test]
+fn a_restore_takes_the_last_record_of_each_key() {
+    let node = Node::alone(&[]);
+    node.write("key-4", "newer");
+
+    let output = run_with_input(&["restore", "--server", &node.http.to_string()], &[], &backup());
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && said.contains("restored 1497 keys; kept 1 key"), "{said}");
+    assert_eq!(node.get("key-1").unwrap(), b"two\nlines \xff");
+    assert_eq!(node.read("key-4"), "newer");
+    assert_eq!(["key-2", "key-3", "hour"].map(|key| node.read(key)), ["(absent)"; 3]);
 }
 
 #[test]

@@ -29,7 +29,7 @@ const NOT_JSON: &str = "is not JSON: write {\"key\":\"…\",\"value\":\"…\"} f
 
 pub struct Splitter<'a> {
     input: BufReader<&'a mut dyn Read>,
-    /// Asked for the sidecar's limit on values when a line is long. A dry run has no sidecar.
+    /// Asked for the sidecar's limit on values when a line is long. A dry run may have none.
     client: Option<&'a ApiClient<'a>>,
     /// The number of the line that was read last.
     line_number: usize,
@@ -140,7 +140,7 @@ impl<'a> Splitter<'a> {
             return Ok(LineEnd::Reached);
         }
 
-        // In a dry run a value may be as long as any sidecar allows. That must not raise the limit
+        // Without a sidecar a value may be as long as any allows. That must not raise the limit
         // for a line of many keys, which `import` would then refuse.
         let max_value_bytes = match self.client {
             Some(client) => client.max_value_bytes()?,

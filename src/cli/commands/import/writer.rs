@@ -1,96 +1,67 @@
-//! Writes the keys of an import to the sidecar in batches, counts how many were written, skipped or
-//! rejected, and prints progress and warnings on stderr. A dry run only counts.
+//! Takes the keys that a reader finds, sorts out those that nobody wants, and passes the others on
+//! in batches.
 
-use super::census::Census;
-use crate::api::pairs::MAX_FORM_KEYS;
-use crate::cli::client::{ApiClient, ClientResponse, map_target};
+use super::item::{Batch, Item};
+use super::report::Report;
+use crate::api::MAX_TTL_MS;
+use crate::cli::client::ApiClient;
 use crate::cli::command_line::CommandLine;
+use crate::cli::commands::map_state::{ExpiryClock, MapState};
 use crate::cli::commands::write::FlagCheck;
 use crate::cli::error::CommandResult;
-use crate::cli::output::note;
-use crate::core::wire::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
-use crate::text::encoding::{format_key_count, percent_encode};
-use std::io::{self, IsTerminal, Write};
+use crate::core::store::Timestamp;
 use std::time::Duration;
 
-/// The most bytes of keys and values in a batch. Even percent-encoded, that is a request that a
-/// sidecar with default settings accepts.
-pub const BATCH_BYTES: usize = 256 * 1024;
+/// Where the keys go.
+pub trait Destination {
+    /// Takes items whose keys are distinct.
+    fn take(&mut self, items: &[Item], report: &mut Report) -> CommandResult;
 
-/// A request that the sidecar refuses is split into this many parts, which are sent again. Two such
-/// splits turn even [`MAX_FORM_KEYS`] keys into single ones.
-const RETRY_PARTS: usize = 32;
+    /// A snapshot has another record for a key that was taken, so the key must not count twice.
+    fn uncount(&mut self, key: &str, report: &mut Report);
 
-/// Further notes are dropped, since a large input could cause one for each line.
-const MAX_NOTES: usize = 20;
+    /// That record has no value.
+    fn delete(&mut self, _key: &str) -> CommandResult {
+        Ok(())
+    }
 
-/// Warnings are counted apart from notes, so that neither can crowd out the other.
-const MAX_WARNINGS: usize = 20;
-
-/// Moves the cursor to the start of the line, and erases the line.
-const ERASE_LINE: &str = "\r\x1b[K";
-
-/// A key to write.
-pub struct BatchItem {
-    /// Its line in the input, for messages. In a snapshot, the number of its record.
-    pub line_number: usize,
-    pub key: String,
-    pub value: Vec<u8>,
-    pub ttl: Option<Duration>,
-}
-
-/// What has become of the keys so far.
-#[derive(Clone, Copy, Default)]
-pub struct Tally {
-    pub written: usize,
-    /// Exported defaults that were skipped, because the sidecar has the same default.
-    pub same_defaults: usize,
-    /// Exported defaults that have become ordinary values.
-    pub former_defaults: usize,
-    /// Keys that were too large, or for which the map had no room.
-    pub rejected: usize,
-    /// Whether any value was not empty.
-    pub has_content: bool,
-    /// In a dry run, the room that the keys would take.
-    pub dry_run_bytes: Option<u64>,
-}
-
-impl Tally {
-    pub fn is_empty(self) -> bool {
-        self.written + self.same_defaults + self.rejected == 0
+    /// Whether an exported default may become an ordinary value if the group has no defaults.
+    fn takes_defaults(&self) -> bool {
+        true
     }
 }
 
 pub struct BatchWriter<'a> {
+    pub report: Report,
+    destination: &'a mut dyn Destination,
+    /// `None` in a dry run without a sidecar.
+    client: Option<&'a ApiClient<'a>>,
+    /// Asked only once a key needs it.
+    map_state: Option<MapState>,
     /// The `--ttl`: no key lives longer.
     max_ttl: Option<Duration>,
-    tally: Tally,
-    notes_printed: usize,
-    warnings_given: Vec<String>,
     /// The `--prefix`.
     prefix: &'a str,
-    /// `None` in a dry run, whose keys go to the `census` instead.
-    client: Option<&'a ApiClient<'a>>,
-    census: Census,
     flag_check: FlagCheck,
-    /// The items not yet sent, sorted by key. No key occurs twice.
-    batch: Vec<BatchItem>,
-    batch_bytes: usize,
+    /// The items not yet passed on, sorted by key.
+    batch: Batch,
 }
 
 impl<'a> BatchWriter<'a> {
-    pub fn new(line: &'a CommandLine, client: Option<&'a ApiClient<'a>>) -> CommandResult<Self> {
+    pub fn new(
+        line: &'a CommandLine,
+        client: Option<&'a ApiClient<'a>>,
+        destination: &'a mut dyn Destination,
+    ) -> CommandResult<Self> {
         Ok(Self {
-            max_ttl: line.duration("ttl")?,
-            tally: Tally::default(),
-            notes_printed: 0,
-            warnings_given: Vec::new(),
-            prefix: line.option("prefix").unwrap_or_default(),
+            report: Report::default(),
+            destination,
             client,
-            census: Census::default(),
+            map_state: None,
+            max_ttl: line.duration("ttl")?,
+            prefix: line.option("prefix").unwrap_or_default(),
             flag_check: FlagCheck::new(line),
-            batch: Vec::new(),
-            batch_bytes: 0,
+            batch: Batch::default(),
         })
     }
 
@@ -103,234 +74,83 @@ impl<'a> BatchWriter<'a> {
         [self.prefix, key].concat()
     }
 
-    /// Adds an item to the batch. The batch is sent first if it is full, or has the key already.
-    pub fn add(&mut self, mut item: BatchItem) -> CommandResult {
-        if let Some(warning) = self.flag_check.warning(&item.key, &item.value) {
-            self.note(item.line_number, &warning);
-        }
+    /// The time that a key has left. If the sidecar's clock is behind the one that has set the
+    /// expiry, that may be more than a sidecar accepts.
+    pub fn time_until(&mut self, expiry: Timestamp) -> CommandResult<Duration> {
+        let clock = self.map_state()?.map_or_else(ExpiryClock::of_this_machine, |map| map.clock);
+        Ok(Duration::from_millis(expiry.ms_since(clock.now()).min(MAX_TTL_MS)))
+    }
 
-        self.tally.has_content |= !item.value.is_empty();
-        item.ttl = item.ttl.into_iter().chain(self.max_ttl).min();
-        if self.client.is_none() {
-            self.count(&item);
+    fn map_state(&mut self) -> CommandResult<Option<&MapState>> {
+        if self.map_state.is_none() {
+            self.map_state = self.client.map(MapState::ask).transpose()?;
+        }
+        Ok(self.map_state.as_ref())
+    }
+
+    /// Adds an item to the batch. The batch is sent first if it is full, or has the key already.
+    pub fn add(&mut self, mut item: Item) -> CommandResult {
+        self.report.has_keys = true;
+        self.report.has_content |= !item.value.is_empty();
+        if item.has_expired() {
+            self.report.expired += 1;
             return Ok(());
         }
 
-        // An item above `BATCH_BYTES` ends up alone in its batch, and so is sent by a plain PUT.
-        let bytes = item.key.len() + item.value.len();
-        let is_full = self.batch_bytes + bytes > BATCH_BYTES || self.batch.len() == MAX_FORM_KEYS;
+        if let Some(warning) = self.flag_check.warning(&item.key, &item.value) {
+            self.report.note(item.line_number, &warning);
+        }
+
+        item.ttl = item.ttl.into_iter().chain(self.max_ttl).min();
         match self.search(&item.key) {
-            Err(index) if !is_full => self.batch.insert(index, item),
+            Err(index) if self.batch.has_room_for(&item) => self.batch.insert(index, item),
             _ => {
                 self.flush()?;
                 self.batch.push(item);
             }
         }
-        self.batch_bytes += bytes;
         Ok(())
     }
 
-    /// Counts the item of a dry run, unless it is too long for a sidecar with any settings.
-    fn count(&mut self, item: &BatchItem) {
-        if item.key.len() > MAX_KEY_BYTES || item.value.len() > MAX_VALUE_BYTES {
-            return self.reject(item.line_number, "the key or value is too long for any sidecar");
-        }
-        self.census.put(&item.key, &item.value, item.ttl.is_some());
-    }
-
-    /// Adds an item that was a default (from `DEFAULTS_DIR`) where it was exported, unless the
-    /// sidecar has the same default.
-    pub fn add_default(&mut self, item: BatchItem) -> CommandResult {
-        let Some(client) = self.client else { return self.add(item) };
-
-        // An unsent item for the same key will replace the sidecar's default. It is sent now, so
-        // that the comparison below sees its effect.
-        if self.search(&item.key).is_ok() {
-            self.flush()?;
-        }
-
-        let current = client.get(&map_target([item.key.as_str()]))?;
-        if current.is_default() && current.value_of(&item.key) == item.value {
-            self.tally.same_defaults += 1;
+    /// Takes an item that was a default (from `DEFAULTS_DIR`) where it was exported. A written
+    /// value would hide the group's own default for good. But a group without defaults could get
+    /// the key in no other way.
+    pub fn add_default(&mut self, item: Item) -> CommandResult {
+        let becomes_value = self.destination.takes_defaults()
+            && self.map_state()?.is_some_and(|map| map.has_no_defaults);
+        if !becomes_value {
+            self.report.has_keys = true;
+            self.report.defaults += 1;
             return Ok(());
         }
 
-        self.tally.former_defaults += 1;
-        let change = "was a default in the export, and is now a written value that hides any \
-                      default until the key is deleted";
-        self.note(item.line_number, &format!("{:?} {change}", item.key));
+        self.report.former_defaults += 1;
+        let change = "was a default in the export; this sidecar has no DEFAULTS_DIR, so it gets a \
+                      written value, which hides any later default until the key is deleted";
+        self.report.note(item.line_number, &format!("{:?} {change}", item.key));
         self.add(item)
     }
 
-    /// Takes back the item that was added for this key. An item that is sent already stays in the
-    /// sidecar, and is only subtracted from the tally.
+    /// Takes back the item that was added for this key. An item that is written already stays in
+    /// the sidecar.
     pub fn withdraw(&mut self, key: &str) {
-        if let Ok(index) = self.search(key) {
-            self.batch.remove(index);
-        } else {
-            self.tally.written = self.tally.written.saturating_sub(1);
+        match self.search(key) {
+            Ok(index) => self.batch.remove(index),
+            Err(_) => self.destination.uncount(key, &mut self.report),
         }
     }
 
-    /// Deletes the key in the sidecar, if it is there.
+    /// Deletes a key that was withdrawn, since the sidecar may have an earlier value from the input.
     pub fn delete(&mut self, key: &str) -> CommandResult {
-        let Some(client) = self.client else {
-            self.census.remove(key);
-            return Ok(());
-        };
-
-        let response = client.delete(map_target([key]))?;
-        if response.status != 404 {
-            response.require_success()?;
-        }
-        Ok(())
+        self.destination.delete(key)
     }
 
-    /// Counts a key that cannot be imported, and tells the user why.
-    pub fn reject(&mut self, line_number: usize, message: &str) {
-        self.tally.rejected += 1;
-        self.note(line_number, message);
-    }
-
-    /// Tells the user something about a line.
-    pub fn note(&mut self, line_number: usize, text: &str) {
-        if self.notes_printed < MAX_NOTES {
-            self.notes_printed += 1;
-            print_note(line_number, text);
-        }
-    }
-
-    /// Prints a warning only for the first line that causes it.
-    pub fn warn_once(&mut self, line_number: usize, warning: &str) {
-        let count = self.warnings_given.len();
-        if count > MAX_WARNINGS || self.warnings_given.iter().any(|given| given == warning) {
-            return;
-        }
-
-        let text = if count < MAX_WARNINGS { warning } else { "further warnings are left out" };
-        print_note(line_number, text);
-        self.warnings_given.push(warning.to_owned());
-    }
-
-    /// Ends the import, and returns what has become of the keys that were sent.
-    pub fn finish(self) -> Tally {
-        clear_progress();
-        if self.client.is_some() {
-            return self.tally;
-        }
-        Tally {
-            written: self.census.keys(),
-            dry_run_bytes: Some(self.census.bytes()),
-            ..self.tally
-        }
-    }
-
-    /// Sends the batch. A request has a single TTL, so each group of similar TTLs takes a request.
     pub fn flush(&mut self) -> CommandResult {
-        let Some(client) = self.client else { return Ok(()) };
-
-        let batch = std::mem::take(&mut self.batch);
-        self.batch_bytes = 0;
-
-        // `None` is less than any `Some`, so the items without a TTL form the last group.
-        let mut unsent: Vec<&BatchItem> = batch.iter().collect();
-        while let Some(longest_ttl) = unsent.iter().map(|item| item.ttl).max() {
-            let shortest_ttl = longest_ttl.map(shortest_ttl_extensible_to);
-            let (group, others): (Vec<_>, Vec<_>) =
-                unsent.into_iter().partition(|item| item.ttl >= shortest_ttl);
-
-            let ttl = longest_ttl.map(|ttl| format!("{}ms", ttl.as_millis() as u64));
-            self.write_group(client, &group, ttl.as_deref())?;
-            unsent = others;
-        }
-
-        show_progress(&format!("imported {}…", format_key_count(self.tally.written)));
-        Ok(())
-    }
-
-    fn write_group(
-        &mut self,
-        client: &ApiClient<'_>,
-        items: &[&BatchItem],
-        ttl: Option<&str>,
-    ) -> CommandResult {
-        let response = send(client, items, ttl)?;
-        match response.status {
-            // A key or a value is too long, or the map is full. Other items may still fit.
-            400 | 413 | 414 | 507 => return self.write_in_parts(client, items, ttl, &response),
-            // After a 504 the keys are written, but too few replicas have confirmed them.
-            201 | 204 | 504 => self.tally.written += items.len(),
-            _ => {}
-        }
-
-        response.require_success()?;
-        Ok(())
-    }
-
-    /// Narrows a refusal down to the items that cause it.
-    fn write_in_parts(
-        &mut self,
-        client: &ApiClient<'_>,
-        items: &[&BatchItem],
-        ttl: Option<&str>,
-        refusal: &ClientResponse,
-    ) -> CommandResult {
-        if let [BatchItem { line_number, key, .. }] = items {
-            self.reject(*line_number, &format!("{key:?} was not imported: {}", refusal.reason()));
-            return Ok(());
-        }
-
-        for part in items.chunks(items.len().div_ceil(RETRY_PARTS)) {
-            self.write_group(client, part, ttl)?;
-        }
-        Ok(())
+        self.destination.take(&self.batch.take(), &mut self.report)
     }
 
     /// The index of the key in the batch, or else the index at which it belongs.
     fn search(&self, key: &str) -> Result<usize, usize> {
-        self.batch.binary_search_by(|item| item.key.as_str().cmp(key))
+        self.batch.items().binary_search_by(|item| item.key.as_str().cmp(key))
     }
-}
-
-fn send(
-    client: &ApiClient<'_>,
-    items: &[&BatchItem],
-    ttl: Option<&str>,
-) -> CommandResult<ClientResponse> {
-    if let [item] = items {
-        return client.write("PUT", map_target([item.key.as_str()]), ttl, &item.value);
-    }
-
-    let mut form = String::new();
-    for item in items {
-        percent_encode(&mut form, &item.key);
-        form.push('=');
-        percent_encode(&mut form, &item.value);
-        form.push('&');
-    }
-    client.write("POST", "/map".to_owned(), ttl, form.as_bytes())
-}
-
-/// The shortest TTL that may be rounded up to `ttl`, so that its key can share a request with
-/// others. A TTL is extended by at most 1 % and at most 1 s.
-fn shortest_ttl_extensible_to(ttl: Duration) -> Duration {
-    // `ttl` is 101 % of the shortest.
-    let one_percent_of_shortest = ttl / 101;
-    ttl - one_percent_of_shortest.min(Duration::from_secs(1))
-}
-
-fn print_note(line_number: usize, text: &str) {
-    clear_progress();
-    note(&format!("line {line_number}: {text}"));
-}
-
-/// Replaces the status line, if stderr is a terminal.
-fn show_progress(text: &str) {
-    if io::stderr().is_terminal() {
-        let _ = write!(io::stderr(), "{ERASE_LINE}{text}");
-    }
-}
-
-fn clear_progress() {
-    show_progress("");
 }

@@ -1,0 +1,213 @@
+//! `restore`: adds what the map lacks, and undoes nothing.
+
+use super::{
+    Scratch, assert_fails, assert_notes, line, line_with, run_client, saved_forms, spawn, stderr,
+    stdout_of, ttl_secs,
+};
+use crate::support::{Cluster, KIB, Node, wait_until};
+use std::io::Write;
+use std::process::Output;
+
+fn restore(node: &Node, options: &[&str], input: &str) -> Output {
+    run_client(node, &[&["restore"], options].concat(), input.as_bytes())
+}
+
+/// Lines for the keys `key/0` and so on.
+fn many_lines(count: usize, value: &str) -> String {
+    (0..count).map(|number| line(&format!("key/{number}"), value)).collect()
+}
+
+#[test]
+fn only_the_keys_that_the_map_lacks_are_written_and_each_other_is_counted() {
+    let defaults = Scratch::new();
+    defaults.file("overridden", "default");
+    let node = Node::alone(&[("DEFAULTS_DIR", &defaults.path)]);
+    node.write("written", "new");
+    node.write("deleted", "new");
+    stdout_of(&node, &["del", "deleted"]);
+    assert_eq!(node.request("DELETE", "/map/deleted-while-absent", b"").status, 404);
+
+    let lasting = ["lost", "overridden", "written", "deleted", "deleted-while-absent"];
+    let backup = lasting.map(|key| line(key, "old")).concat()
+        + &line_with("session", "old", r#","ttl":"1h""#)
+        + &line_with("former-default", "old", r#","default":true"#);
+    let others = "2 keys; kept 1 key that the map has; skipped 2 keys deleted or expired in this \
+                  map; skipped 1 key with a ttl, which --with-ttl restores; skipped 1 key with \
+                  only a default";
+
+    let bytes_before = node.count("storeBytes");
+    assert_notes(&restore(&node, &["--dry-run"], &backup), &[&format!("would restore {others}")]);
+    assert_eq!(node.count("storeBytes"), bytes_before);
+
+    assert_notes(&restore(&node, &[], &backup), &[&format!("restored {others}")]);
+    let restored = line("lost", "old") + &line("overridden", "old") + &line("written", "new");
+    assert_eq!(stdout_of(&node, &["export"]), restored);
+
+    assert_notes(&restore(&node, &[], &backup), &["restored 0 keys; kept 3 keys"]);
+    assert_eq!(stdout_of(&node, &["export"]), restored);
+}
+
+#[test]
+fn keys_that_expire_are_restored_on_request_unless_their_time_is_over() {
+    let node = Node::alone(&[]);
+    let backup = line_with("alive", "v", r#","ttl":"1h""#)
+        + &line_with("over", "v", r#","ttl":"1h","expiresMs":1"#);
+
+    let said = stderr(&restore(&node, &["--with-ttl"], &backup));
+    assert!(
+        said.contains("restored 1 key;") && said.contains("1 key whose time is over"),
+        "{said}"
+    );
+    assert_eq!(ttl_secs(&node, "alive").map(|secs| secs.div_ceil(3600)), Some(1));
+    assert_eq!(node.get("over"), None);
+}
+
+#[test]
+fn a_key_that_is_written_or_deleted_while_the_input_is_read_stays_so() {
+    let node = Node::alone(&[]);
+    let mut command = spawn(&node, &["restore"]);
+    let input = command.stdin.as_mut().unwrap();
+
+    // The pipe holds far less than this, so the first keys have been found lacking by the end.
+    input.write_all(many_lines(20_000, &"v".repeat(50)).as_bytes()).unwrap();
+    assert_eq!(node.count("keys"), 0, "a key was written before the input was verified");
+    node.write("key/0", "new");
+    node.request("DELETE", "/map/key/1", b"");
+
+    let counts = "restored 19998 keys; kept 1 key that the map has; skipped 1 key deleted";
+    assert_notes(&command.wait_with_output().unwrap(), &[counts]);
+    assert_eq!([node.read("key/0"), node.read("key/1")], ["new", "(absent)"]);
+}
+
+#[test]
+fn the_last_line_for_a_key_counts() {
+    let node = Node::alone(&[]);
+    let newer = line("key/0", "new") + &line_with("key/1", "new", r#","ttl":"1h""#);
+
+    let output = restore(&node, &[], &(many_lines(3_000, "old") + &newer));
+    assert_notes(&output, &["restored 2999 keys"]);
+    assert_eq!(["key/0", "key/1", "key/2"].map(|key| node.read(key)), ["new", "(absent)", "old"]);
+}
+
+#[test]
+fn a_backup_is_read_however_it_was_saved() {
+    let backup = line("a=&%", "é上🦀+") + &line("b", "");
+    for form in saved_forms(&backup) {
+        let node = Node::alone(&[]);
+        assert_notes(&run_client(&node, &["restore"], &form), &["restored 2 keys"]);
+        assert_eq!(stdout_of(&node, &["export"]), backup);
+    }
+}
+
+#[test]
+fn an_input_that_is_malformed_or_cannot_fit_changes_nothing() {
+    let node = Node::alone(&[("MAX_STORE_BYTES", "256KiB"), ("MAX_VALUE_BYTES", "4KiB")]);
+    let fitting = many_lines(1_500, "v");
+
+    for (last_lines, code, cause) in [
+        (r#"{"key":"cut","val"#.to_owned(), 2, "line 1501"),
+        (line("large", &"v".repeat(5_000)), 1, "MAX_VALUE_BYTES"),
+        (line(&"k".repeat(1_025), "v"), 1, "MAX_KEY_BYTES"),
+        (many_lines(3_000, "v"), 1, "raise MAX_STORE_BYTES"),
+        (line("again", &"v".repeat(4_000)).repeat(2_100), 1, "one file at a time"),
+    ] {
+        for options in [&[][..], &["--dry-run"]] {
+            let output = restore(&node, options, &(fitting.clone() + &last_lines));
+            let said = stderr(&output);
+            assert_eq!(output.status.code(), Some(code), "{said}");
+            assert!(said.contains(cause) && said.contains("nothing was restored"), "{said}");
+        }
+    }
+    assert_eq!(node.count("keys"), 0);
+}
+
+#[test]
+fn a_backup_that_fills_the_map_exactly_fits_twice() {
+    let source = Node::alone(&[]);
+    source.write_fields((0..1_500).map(|number| format!("key/{number}=value")));
+    source.write("longest", [0xff; 300 * KIB]);
+    let backup = stdout_of(&source, &["export"]);
+
+    let limit = source.count("storeBytes").to_string();
+    let node = Node::alone(&[("MAX_STORE_BYTES", &limit), ("MAX_VALUE_BYTES", "300KiB")]);
+    assert_notes(&restore(&node, &[], &backup), &["restored 1501 keys"]);
+    assert_notes(&restore(&node, &[], &backup), &["restored 0 keys; kept 1501 keys"]);
+    assert_eq!(stdout_of(&node, &["export"]), backup);
+}
+
+#[test]
+fn a_guest_restores_only_what_fits_into_the_pods_and_hands_that_over() {
+    let addresses = Cluster::addresses(2);
+    let only_pod = addresses.list_of(&[0]);
+    let pod = addresses.start(0, &[("SERVICE_DNS_NAME", &only_pod), ("MAX_STORE_BYTES", "256KiB")]);
+    pod.wait_until_ready();
+    let guest = addresses.start(1, &[("SERVICE_DNS_NAME", &only_pod), ("GUEST", "true")]);
+    guest.wait_until_ready();
+
+    assert_fails(&restore(&guest, &[], &many_lines(3_000, "v")), 1, &["room for 262144"]);
+    assert_notes(&restore(&guest, &[], &many_lines(1_500, "v")), &["restored 1500 keys"]);
+    assert_eq!(pod.count("keys"), 1_500);
+}
+
+#[test]
+fn afterwards_every_pod_has_the_keys_and_none_says_that_they_were_lost() {
+    let cluster = Cluster::start(3, &[]);
+    wait_until("a pod has begun empty", || cluster.sum("startedEmpty") > 0);
+
+    assert_notes(
+        &restore(&cluster.nodes[2], &[], &many_lines(5_000, "v")),
+        &["restored 5000 keys"],
+    );
+    assert_eq!([cluster.sum("keys"), cluster.sum("startedEmpty")], [3 * 5_000, 0]);
+    for node in &cluster.nodes {
+        let notes = stderr(&run_client(node, &["check"], b""));
+        assert!(!notes.contains("began empty"), "{notes}");
+    }
+}
+
+#[test]
+fn a_map_that_may_only_be_out_of_reach_needs_force_and_still_wins_when_it_is_back() {
+    let addresses = Cluster::addresses(2);
+    let only_itself = addresses.list_of(&[1]);
+    let old_pod = addresses.start(1, &[("SERVICE_DNS_NAME", &only_itself)]);
+    old_pod.wait_until_ready();
+    old_pod.write("price", "newer than the backup");
+    old_pod.freeze();
+
+    let node = addresses.start(0, &[("READY_TIMEOUT", "0s")]);
+    node.wait_until_ready();
+    let backup = line("price", "old") + &line("other", "old");
+    assert_fails(&restore(&node, &[], &backup), 1, &["may lack keys", "--force"]);
+    assert_eq!(node.count("keys"), 0);
+
+    let mut forced = spawn(&node, &["restore", "--force"]);
+    forced.stdin.take().unwrap().write_all(backup.as_bytes()).unwrap();
+    node.wait_for("price", "old");
+
+    old_pod.signal("CONT");
+    assert_notes(&forced.wait_with_output().unwrap(), &["restored 2 keys"]);
+    node.wait_for("price", "newer than the backup");
+    old_pod.wait_for("other", "old");
+}
+
+#[test]
+fn it_says_when_deletions_since_the_loss_may_be_forgotten() {
+    let node = Node::alone(&[("TOMBSTONE_TTL", "1s")]);
+    wait_until("the map is older than its tombstones", || node.count("upSecs") > 1);
+
+    let said = stderr(&restore(&node, &[], &line("k", "v")));
+    assert!(said.contains("keys that were deleted more than 1 s ago can return"), "{said}");
+    assert_eq!(node.read("k"), "v");
+}
+
+#[test]
+fn a_token_for_reading_allows_only_the_dry_run() {
+    let folder = Scratch::new();
+    let token = folder.file("token", "only-for-reading-the-map");
+    let other = folder.file("other", "also-for-writing-the-map");
+    let node = Node::alone(&[("API_READ_TOKEN_FILE", &token), ("API_TOKEN_FILE", &other)]);
+    let backup = line("k", "v");
+
+    assert_notes(&restore(&node, &["--api-token-file", &token, "--dry-run"], &backup), &["1 key"]);
+    assert_fails(&restore(&node, &["--api-token-file", &token], &backup), 1, &["(403)"]);
+}
