@@ -31,6 +31,8 @@ prepare_node() {
     cp "$clients/client.mjs" .
     snippet js >main.mjs
     check_snippet Node node main.mjs
+    same "$(timeout "$hang_limit" node "$root/tests/docs/clients/long-line.mjs" "${url[1]}" 2>&1)" '1000000 characters, searched 1 times' \
+        "Node: a copy searches a long line once"
     drivers+=("Node=node '$root/tests/docs/clients/driver.mjs'")
 }
 
