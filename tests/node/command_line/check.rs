@@ -3,7 +3,7 @@
 //! A problem that stale DNS answers could explain is only *pending* at first. It *counts* once it
 //! has outlasted `DNS_CACHE_TIME`.
 
-use super::{Scratch, assert_fails, check_new_group, run_client, stderr, stdout};
+use super::{Scratch, assert_fails, check_new_group, respond, run_client, stderr, stdout};
 use crate::support::{
     Client, Cluster, HANG_LIMIT, Node, binary_path, clean_command, eventually, free_port,
     fresh_ips, run, same, skip, wait_until,
@@ -137,6 +137,10 @@ fn a_peer_that_stays_unreachable_counts_until_it_responds() {
     let node = addresses.start(0, &[NO_CACHE]);
     assert_only_problem(&node, "peers_unreachable", &format!("{}:", addresses.ips[1]));
     assert_advises_on_policy(&node);
+
+    let line = node.problems();
+    let causes = ["node is dead", "old address", "network policies"].map(|it| line.find(it));
+    assert!(causes[0].is_some() && causes.is_sorted(), "{line}");
 
     let _peer = addresses.start(1, &[]);
     assert_recovers(&node);
@@ -329,6 +333,9 @@ fn every_pod_behind_a_name_is_asked() {
     assert!(lines[0].starts_with(&format!("{} full: ", ips[1])), "{lines:?}");
     assert!(lines[1].starts_with(&format!("{} unknown: no response", ips[2])), "{lines:?}");
 
+    let causes = ["node may be dead", "old address", "NetworkPolicy"].map(|it| lines[1].find(it));
+    assert!(causes[0].is_some() && causes.is_sorted(), "{lines:?}");
+
     // A name without a port gets the port of the pod's own METRICS_BIND.
     let output = run(&["check", "--service", &ips[0].to_string()], &[("METRICS_BIND", &pods[0])]);
     assert_eq!(stdout(&output), "no problems in 1 pod\n");
@@ -336,6 +343,29 @@ fn every_pod_behind_a_name_is_asked() {
     for invalid in ["", "a b", "name:0"] {
         assert_fails(&run(&["check", "--service", invalid], &[]), 2, &["--service", "NAME:PORT"]);
     }
+}
+
+#[test]
+fn pods_are_asked_at_the_same_time_and_reported_in_their_order() {
+    const ASKED_AT_ONCE: usize = 64;
+    let ip = fresh_ips(1)[0];
+    let pods = Vec::from_iter((0..=ASKED_AT_ONCE).map(|_| TcpListener::bind((ip, 0)).unwrap()));
+    let addresses = Vec::from_iter(pods.iter().map(|pod| pod.local_addr().unwrap().to_string()));
+    let check = std::thread::spawn(move || run(&["check", "--service", &addresses.join(",")], &[]));
+
+    let (last, first_pods) = pods.split_last().unwrap();
+    let requests = Vec::from_iter(first_pods.iter().map(|pod| pod.accept().unwrap().0));
+    last.set_nonblocking(true).unwrap();
+    assert!(last.accept().is_err(), "the last pod is asked before any other has answered");
+    last.set_nonblocking(false).unwrap();
+
+    for (number, request) in requests.iter().enumerate().rev() {
+        respond(request, "200 OK", &format!("pod: {number}\n"));
+    }
+    respond(&last.accept().unwrap().0, "200 OK", &format!("pod: {ASKED_AT_ONCE}\n"));
+
+    let lines = (0..=ASKED_AT_ONCE).map(|number| format!("{ip} pod: {number}\n"));
+    assert_eq!(stdout(&check.join().unwrap()), lines.collect::<String>());
 }
 
 #[test]

@@ -29,6 +29,8 @@ mod demo;
 mod dev;
 
 use crate::support::{Node, Scratch, binary, run_with_input};
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::process::{Child, Command, Output, Stdio};
 
 /// Runs a client command against the node to its end, with this standard input.
@@ -59,6 +61,12 @@ fn spawn(node: &Node, arguments: &[&str]) -> Child {
     let mut command = binary();
     command.args(["--server", &node.http.to_string()]).args(arguments);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+/// Plays a server: reads a request without a body, and answers it.
+fn respond(mut client: &TcpStream, status: &str, body: &str) {
+    BufReader::new(client).lines().map(Result::unwrap).find(String::is_empty);
+    write!(client, "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
 }
 
 /// Runs a script in a fresh shell, after the `export` line that `demo` or `dev` has printed.
