@@ -8,6 +8,13 @@ use crate::api::response::{EVENT_STREAM, JSON, OCTET_STREAM, PLAIN_TEXT, Respons
 /// Weights are counted in thousandths.
 const FULL_WEIGHT: u32 = 1000;
 
+/// The media types that a body of raw values may be labelled with, best first. It gets the first
+/// that its content fits. With none, it keeps the type of its representation.
+pub type Labels = &'static [&'static str];
+
+/// Fits every body.
+pub const TEXT_OR_BYTES: Labels = &[PLAIN_TEXT, OCTET_STREAM];
+
 /// The acceptable media type with the greatest weight. Of equal ones, the first in `available`.
 pub fn preferred<'a>(accept: &str, available: &[&'a str]) -> Option<&'a str> {
     if matches!(accept, "" | "*/*") {
@@ -47,19 +54,31 @@ pub fn negotiate_text_format(accept: &str) -> Result<TextFormat, Response> {
     }
 }
 
-/// The media types that a value may be labelled with, best first. An empty list means that the
-/// client accepts raw bytes, so that every value will do.
-pub fn acceptable_labels(accept: &str) -> Result<Vec<&'static str>, Response> {
-    if preferred(accept, &[OCTET_STREAM]).is_some() {
-        return Ok(Vec::new());
+/// The labels for a single value.
+pub fn acceptable_labels(accept: &str) -> Result<Labels, Response> {
+    let accepts = |media_type| preferred(accept, &[media_type]).is_some();
+    if accepts(OCTET_STREAM) {
+        return Ok(labels_beside_bytes(accept));
     }
 
-    let Some(best) = preferred(accept, &[JSON, PLAIN_TEXT]) else {
-        return Err(Response::not_acceptable(OCTET_STREAM));
-    };
-    // A value that is not valid JSON may still be text.
-    let fallback = preferred(accept, &[PLAIN_TEXT]).unwrap_or(best);
-    Ok(vec![best, fallback])
+    match preferred(accept, &[JSON, PLAIN_TEXT]) {
+        // A value that is not valid JSON may still be text.
+        Some(JSON) if accepts(PLAIN_TEXT) => Ok(&[JSON, PLAIN_TEXT]),
+        Some(JSON) => Ok(&[JSON]),
+        Some(_) => Ok(&[PLAIN_TEXT]),
+        None => Err(Response::not_acceptable(OCTET_STREAM)),
+    }
+}
+
+/// The labels for a client that accepts raw bytes. Unless it prefers those, text is declared as
+/// UTF-8, since a client that is told no charset guesses one.
+pub fn labels_beside_bytes(accept: &str) -> Labels {
+    if preferred(accept, TEXT_OR_BYTES) == Some(OCTET_STREAM) { &[] } else { TEXT_OR_BYTES }
+}
+
+/// Whether a media range has the parameter `values=false`.
+pub fn declines_values(accept: &str) -> bool {
+    accept.split([',', ';']).any(|part| part.trim().eq_ignore_ascii_case("values=false"))
 }
 
 /// Whether the client accepts plain text, but not raw bytes.

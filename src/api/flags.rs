@@ -105,15 +105,11 @@ fn respond(
 /// application that asks for that type gets its own default instead, so a kill switch does nothing.
 pub fn cure_for_string(value: &[u8]) -> Option<&'static str> {
     let word = as_text(value)?.trim_ascii();
-    let is_boolean = matches!(word, "on" | "off" | "true" | "false");
-    let is_like = |spelling: &str| word.eq_ignore_ascii_case(spelling);
 
-    if is_boolean {
-        None
-    } else if ["on", "true", "yes"].into_iter().any(is_like) {
-        Some("for a boolean, write on in lower case")
-    } else if ["off", "false", "no"].into_iter().any(is_like) {
-        Some("for a boolean, write off in lower case")
+    if word.eq_ignore_ascii_case("yes") {
+        Some("for a boolean, write on")
+    } else if word.eq_ignore_ascii_case("no") {
+        Some("for a boolean, write off")
     } else if is_meant_as_json(word) && Json::parse(word).is_err() {
         Some("for an object or a list, write valid JSON")
     } else {
@@ -176,13 +172,21 @@ fn write_flag(out: &mut BodyWriter, name: &str, entry: &Entry) {
     out.push_str("}");
 }
 
-/// `on` and `off` become booleans, JSON keeps its type, and any other text becomes a string.
-fn write_value_member(out: &mut BodyWriter, text: &str) {
+/// Case is ignored, since Python and .NET write `False`, and people write `OFF`.
+fn as_boolean(text: &str) -> Option<bool> {
     // Values from files and from `echo` end with a newline.
-    match text.trim_ascii() {
-        "on" => return out.push_str(",\"value\":true"),
-        "off" => return out.push_str(",\"value\":false"),
-        _ => {}
+    let word = text.trim_ascii();
+    let spellings = [("on", true), ("off", false), ("true", true), ("false", false)];
+
+    let (_, boolean) =
+        spellings.iter().find(|(spelling, _)| word.eq_ignore_ascii_case(spelling))?;
+    Some(*boolean)
+}
+
+/// Booleans and JSON keep their types, and any other text becomes a string.
+fn write_value_member(out: &mut BodyWriter, text: &str) {
+    if let Some(boolean) = as_boolean(text) {
+        return write!(out, ",\"value\":{boolean}");
     }
 
     match Json::parse(text) {

@@ -9,7 +9,7 @@ use crate::api::response::{Response, TextFormat};
 use crate::core::store::{Entry, IndexedStore, WallTime, key_hash};
 use crate::core::wire::MAX_KEY_BYTES;
 use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
-use crate::text::encoding::{Sink, percent_encode};
+use crate::text::encoding::{Sink, percent_encode_readably};
 use crate::text::json;
 use std::borrow::Cow;
 
@@ -185,7 +185,7 @@ pub fn list(
 
 /// The length of a name in the longer of the two formats, so that pages are the same in both.
 fn encoded_bytes(name: &str) -> usize {
-    let as_line = body::measure(&|out| percent_encode(out, name));
+    let as_line = body::measure(&|out| percent_encode_readably(out, name));
     let as_json = body::measure(&|out| json::string(out, name));
     as_line.max(as_json)
 }
@@ -203,7 +203,7 @@ fn write_json(out: &mut BodyWriter, listing: &Listing, page: &Page<'_>) {
 
 fn write_lines(out: &mut BodyWriter, listing: &Listing, page: &Page<'_>) {
     for entry in &page.entries {
-        percent_encode(out, listing.name_of(entry));
+        percent_encode_readably(out, listing.name_of(entry));
         out.push_str("\n");
     }
 }

@@ -92,7 +92,7 @@ pub fn with_fitting_media_type(
     key: &str,
     media_types: &[&'static str],
 ) -> Response {
-    if response.status != 200 {
+    if response.status != 200 || media_types.is_empty() {
         return response;
     }
 

@@ -12,7 +12,7 @@ use crate::api::representation::{KeyState, Representation};
 use crate::api::response::Response;
 use crate::core::store::{Entry, IndexedStore, Scope, Store, Timestamp, WallTime};
 use crate::text::body::{self, Allocate, NeedsMemory};
-use crate::text::encoding::{Sink, percent_encode};
+use crate::text::encoding::{Sink, percent_encode, percent_encode_readably};
 
 /// A longer link to the next page is omitted, since clients limit the length of headers.
 const MAX_LINK_BYTES: usize = 4 * 1024;
@@ -193,7 +193,7 @@ impl PrefixQuery {
 fn too_large_alone(key: &str, bytes: usize, limits: SizeLimits, position: Position) -> Response {
     let max_bytes = limits.response_bytes;
     let mut encoded_key = String::new();
-    percent_encode(&mut encoded_key, key);
+    percent_encode_readably(&mut encoded_key, key);
 
     // The command line, also that of released versions, reads `after=KEY` up to a comma or space.
     let reason = format!(

@@ -22,6 +22,8 @@ pub enum Representation {
     JsonWithMetadata,
     /// A line of JSON per key, with its value and metadata.
     Lines,
+    /// The same lines with the length of each value in its place.
+    LinesWithoutValues,
 }
 
 impl Representation {
@@ -30,7 +32,7 @@ impl Representation {
             Self::Value | Self::Pairs => OCTET_STREAM,
             Self::TextPairs => PLAIN_TEXT,
             Self::Json | Self::JsonWithMetadata => JSON,
-            Self::Lines => NDJSON,
+            Self::Lines | Self::LinesWithoutValues => NDJSON,
         }
     }
 
@@ -79,6 +81,7 @@ impl Representation {
             Self::Json => item.write_json_member(out),
             Self::JsonWithMetadata => item.write_json_with_metadata(out, names, now),
             Self::Lines => item.write_json_line(out, names, now),
+            Self::LinesWithoutValues => item.write_json_line_without_value(out, names, now),
         }
     }
 }
@@ -124,6 +127,19 @@ impl<'a> KeyState<'a> {
         json::string(out, self.key);
         out.push_str(",");
         self.write_value_and_metadata(out, names, now);
+        out.push_str("}\n");
+    }
+
+    /// Writes `{"key":…,"valueBytes":…,"version":…}` and a newline.
+    fn write_json_line_without_value(&self, out: &mut dyn Sink, names: &PodNames, now: Timestamp) {
+        let (Some(entry), Some(value)) = (self.entry, self.value()) else {
+            return self.write_json_line(out, names, now);
+        };
+
+        out.push_str("{\"key\":");
+        json::string(out, self.key);
+        write!(out, ",\"valueBytes\":{}", value.len());
+        write_metadata(out, entry, names, now);
         out.push_str("}\n");
     }
 
@@ -191,7 +207,7 @@ mod tests {
 
     #[test]
     fn bodies_are_measured_exactly_and_items_are_never_underestimated() {
-        use Representation::{Json, JsonWithMetadata, Lines, Pairs, Value};
+        use Representation::{Json, JsonWithMetadata, Lines, LinesWithoutValues, Pairs, Value};
 
         let version = Version::new(Timestamp::from_unix_ms(1), 2, 3);
         let names = PodNames::new(version.node(), Some("pod-1"));
@@ -205,7 +221,7 @@ mod tests {
         for entry in &entries {
             let key = "a\"b\\c\nd\u{1}\u{7f}é🦀\u{2028}";
             let item = KeyState { key, entry: entry.as_ref(), has_expired: true };
-            for form in [Value, Pairs, Json, JsonWithMetadata, Lines] {
+            for form in [Value, Pairs, Json, JsonWithMetadata, Lines, LinesWithoutValues] {
                 let write = |out: &mut BodyWriter| {
                     form.write(out, &[item, item], &names, Timestamp::from_unix_ms(1000))
                 };

@@ -30,11 +30,26 @@ impl Sink for String {
 
 /// Percent-encodes all but the unreserved characters (RFC 3986, section 2.3).
 pub fn percent_encode(out: &mut dyn Sink, bytes: impl AsRef<[u8]>) {
-    let mut rest = bytes.as_ref();
+    write_percent_encoded(out, bytes.as_ref(), false);
+}
+
+/// Percent-encodes a key for people to read and to search. It keeps `/`, `:` and `@`, which mean
+/// nothing else in a path, in a query or to a shell.
+pub fn percent_encode_readably(out: &mut dyn Sink, key: &str) {
+    // An HTTP client would shorten the path `/map/a/../b`, and so name another key.
+    let is_dot_segment = |segment: &[u8]| matches!(segment, b"." | b"..");
+    let has_dot_segment = key.as_bytes().split(|&byte| byte == b'/').any(is_dot_segment);
+
+    write_percent_encoded(out, key.as_bytes(), !has_dot_segment);
+}
+
+fn write_percent_encoded(out: &mut dyn Sink, mut rest: &[u8], keeps_separators: bool) {
+    let is_plain =
+        |byte: u8| is_unreserved(byte) || (keeps_separators && matches!(byte, b'/' | b':' | b'@'));
     loop {
-        let plain_len = rest.iter().take_while(|byte| is_unreserved(**byte)).count();
+        let plain_len = rest.iter().take_while(|byte| is_plain(**byte)).count();
         let (plain, after_plain) = rest.split_at(plain_len);
-        out.push_str(std::str::from_utf8(plain).expect("unreserved characters are ASCII"));
+        out.push_str(std::str::from_utf8(plain).expect("plain characters are ASCII"));
 
         let Some((reserved, after_reserved)) = after_plain.split_first() else { return };
         out.push_lazily("%00".len(), &|out| write!(out, "%{reserved:02X}"));

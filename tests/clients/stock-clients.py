@@ -131,7 +131,7 @@ def check_generated_client(url, folder):
     same("generated: it reads", call("map_.get_value", "made/a").parsed.payload.read(), b"\xff\0")
     same("generated: it writes several", call("map_.post_pairs", body=models.NewValues.from_dict({"made/b": "2"})).status_code, 204)
     same("generated: it reads a prefix", call("map_.get_pairs", prefix="made/b", changed=True).content, b"made/b=2\n")
-    same("generated: it lists", call("map_.list_keys", prefix="made/").content, b"made%2Fa\nmade%2Fb\n")
+    same("generated: it lists", call("map_.list_keys", prefix="made/").content, b"made/a\nmade/b\n")
     same("generated: it deletes", call("map_.delete_value", "made/a").status_code, 204)
     same("generated: it is told of an absent key", call("map_.get_value", "made/a").status_code, 404)
     same("generated: it evaluates a flag", call("flags.evaluate_flag", "shop").parsed.value, True)

@@ -235,6 +235,17 @@ def test_what_only_the_sidecar_has():
         same("the sidecar's get falls back to lines", run(SIDECAR, "get", "a", "a", "--server", node.url, env={}), "a=earlier\n" * 2)
 
 
+def test_text_is_declared_as_utf_8_and_never_sniffed():
+    text, raw = "text/plain; charset=UTF-8", "application/octet-stream"
+    with lone_node() as (_, node):
+        node.put("page", "<html>€5".encode())
+        node.put("bytes", b"\xff")
+
+        for target, media_type in [("/map/page", text), ("/map/bytes", raw), ("/map?k=page", raw)]:
+            headers = node.request("GET", target).headers
+            same(f"{target} is {media_type}", [headers["Content-Type"], headers["X-Content-Type-Options"]], [media_type, "nosniff"])
+
+
 def test_each_header_and_parameter_is_honoured_or_refused():
     """Each is tried on both programs, with the two plain requests. Only a 405, 406, 422 or 501 may differ from the sidecar's response."""
     values = {"text": "Zoë".encode(), "json": b'{"a":1}', "bytes": b"\xff\0"}

@@ -423,6 +423,7 @@ COMMANDS = [
     ["import", "--prefix", "copy/", f"{FILES}/export"],
     ["export", "copy/"],
     ["ls", "dry/"],
+    ["del", "none", "--replicas", "ready"],
 ]
 
 
@@ -470,6 +471,8 @@ ROUTES = [
     *(("POST", f"{FLAGS}/{name}", '{"context": {}}', JSON) for name in [*FLAG_VALUES, "bytes", "absent"]),
     ("POST", FLAGS),
     ("GET", FLAGS),
+    ("PUT", "/map/flags/capitals", "OFF"),
+    ("POST", f"{FLAGS}/capitals"),
     ("PUT", "/map/json/number", "2", {"If-Unmodified-Since": "Sat, 01 Jan 2000 00:00:00 GMT"}),
     ("PUT", "/map/json/number", "2", {"If-Unmodified-Since": "Fri, 01 Jan 2100 00:00:00 GMT"}),
 ]

@@ -305,7 +305,7 @@ fn a_page_of_very_many_large_folders_ends_early_and_the_next_goes_on() {
 
     listing.after = Some(format!("top/{:04}/", listed - 1));
     let second = respond(&mut store, &listing, TextFormat::Plain, WALL);
-    assert!(second.body.starts_with(format!("top%2F{listed:04}%2F\n").as_bytes()));
+    assert!(second.body.starts_with(format!("top/{listed:04}/\n").as_bytes()));
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn all_pages_and_a_whole_feed_visit_each_entry_about_once() {
             for page in 0..count / 1_000 {
                 let after = (page * 1_000).checked_sub(1).map(|last| format!("key/{last:07}"));
                 let body = list(store, "", after, 1_000).body;
-                assert_eq!(body.len(), 1_000 * "key%2F0000000\n".len());
+                assert_eq!(body.len(), 1_000 * "key/0000000\n".len());
             }
         });
         let followed = visited_by(&mut store, |store| {

@@ -93,21 +93,21 @@ fn a_blocking_query_for_a_prefix_returns_when_any_of_its_keys_changes() {
 
     node.write("a/1", "w");
     let response = query.response();
-    assert_eq!(response.text(), "a%2F1\n");
+    assert_eq!(response.text(), "a/1\n");
 
     // A key beyond the requested page wakes the query too.
     let known = etag(&response);
     let mut query = blocking_query(&node, "/keys?prefix=a/&limit=1&wait=60s", Some(&known));
     node.write("a/2", "v");
     let response = query.response();
-    assert_eq!(response.text(), "a%2F1\n");
+    assert_eq!(response.text(), "a/1\n");
     assert_eq!(response.header("Has-More"), Some("true"));
 
     // The query may wake between the two deletions.
     let known = etag(&response);
     let mut query = blocking_query(&node, "/keys?prefix=a/&wait=60s", Some(&known));
     assert_eq!(node.request("DELETE", "/map?k=a/1&k=a/2", &[]).status, 204);
-    assert!(["", "a%2F2\n"].contains(&query.response().text().as_str()));
+    assert!(["", "a/2\n"].contains(&query.response().text().as_str()));
 }
 
 #[test]

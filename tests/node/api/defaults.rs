@@ -72,7 +72,7 @@ fn a_default_is_read_where_the_map_has_no_value() {
     assert_eq!((default.header("Last-Modified"), default.header("Written-By")), (None, None));
 
     // The kubelet's own entries, such as `..data`, are not keys.
-    assert_eq!(client.get("/keys").text(), "bytes\nflags%2Fshop\nlimit\n");
+    assert_eq!(client.get("/keys").text(), "bytes\nflags/shop\nlimit\n");
     assert_eq!(client.get("/map?k=limit&k=flags/shop").text(), "limit=10\nflags/shop=off\n");
 
     let json = client.request("GET", "/map?k=limit", &[("Accept", "application/json")], b"");
@@ -97,7 +97,7 @@ fn a_default_is_read_where_the_map_has_no_value() {
     assert!(record.contains("\"modifiedMs\":1") && record.ends_with(&origin), "{record}");
     assert_refused(&client.get("/map?k=limit&meta=yes"), 422);
 
-    assert_eq!(client.get("/keys").text(), "bytes\nflags%2Fshop\nlimit\n");
+    assert_eq!(client.get("/keys").text(), "bytes\nflags/shop\nlimit\n");
 
     // A deletion uncovers the default.
     assert_eq!(node.request("DELETE", "/map/flags%2Fshop", b"").status, 204);

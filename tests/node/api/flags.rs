@@ -23,7 +23,13 @@ fn a_value_has_the_type_that_it_is_written_in() {
         ("0.50", "0.50"),
         (r#"{"a": [1]}"#, r#"{"a": [1]}"#),
         (r#""on""#, r#""on""#),
-        ("On", r#""On""#),
+        ("On", "true"),
+        ("OFF", "false"),
+        ("TRUE", "true"),
+        (" False\r\n", "false"),
+        (r#""False""#, r#""False""#),
+        ("NO", r#""NO""#),
+        ("Offer", r#""Offer""#),
         ("1.7976931348623157e308", "1.7976931348623157e308"),
         ("1e-999", "1e-999"),
         ("12e4567", r#""12e4567""#),
@@ -52,9 +58,9 @@ fn a_value_has_the_type_that_it_is_written_in() {
 fn the_log_warns_once_of_each_string_that_looks_like_another_type() {
     let node = Node::alone(&[]);
     for (name, value) in [
-        ("a", "False\n"),
-        ("b", "\u{feff}ON"),
-        ("c", "off"),
+        ("a", "No\n"),
+        ("b", "\u{feff}YES"),
+        ("c", "OFF"),
         ("d", "\"no\""),
         ("e", "none"),
         ("f", r#"{"percent": 5,}"#),
@@ -63,7 +69,7 @@ fn the_log_warns_once_of_each_string_that_looks_like_another_type() {
         node.write(&format!("flags/{name}"), value);
     }
 
-    assert!(evaluate(&node, "/a", &[]).text().ends_with(r#""value":"False"}"#));
+    assert!(evaluate(&node, "/a", &[]).text().ends_with(r#""value":"No"}"#));
     node.wait_for_log(r#"the flag \"flags/a\" is a string"#);
 
     // The last flag's line shows that all earlier ones have been written.
@@ -75,9 +81,9 @@ fn the_log_warns_once_of_each_string_that_looks_like_another_type() {
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("is a string")).collect();
     assert_eq!(lines.len(), 4, "{log}");
     for (line, (key, cure)) in
-        lines.iter().zip([("/a", "off"), ("/b", "on"), ("/f", "valid"), ("/z", "off")])
+        lines.iter().zip([("/a", "off"), ("/b", "on"), ("/f", "valid JSON"), ("/z", "off")])
     {
-        assert!(line.contains(key) && line.contains(&format!("write {cure} ")), "{line}");
+        assert!(line.contains(key) && line.contains(&format!("write {cure}, ")), "{line}");
     }
 }
 

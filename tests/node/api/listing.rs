@@ -15,17 +15,17 @@ fn keys_are_listed_in_order_page_by_page() {
     }
 
     let all = client.get("/keys");
-    assert_eq!(all.text(), "\na\na%2F1\na%2F2\na%2F%C3%A9%20%26%3D%25\nb%0A\n");
+    assert_eq!(all.text(), "\na\na/1\na/2\na/%C3%A9%20%26%3D%25\nb%0A\n");
     assert_eq!(all.header("Has-More"), Some("false"));
     for line in all.text().lines() {
         assert_eq!(client.get(&format!("/map?k={line}")).status, 200, "{line} can be pasted");
     }
 
     let page = client.get("/keys?prefix=a/&limit=2");
-    assert_eq!((page.text().as_str(), page.header("Has-More")), ("a%2F1\na%2F2\n", Some("true")));
+    assert_eq!((page.text().as_str(), page.header("Has-More")), ("a/1\na/2\n", Some("true")));
 
     let rest = client.get("/keys?prefix=a/&limit=2&after=a%2F2");
-    assert_eq!(rest.text(), "a%2F%C3%A9%20%26%3D%25\n");
+    assert_eq!(rest.text(), "a/%C3%A9%20%26%3D%25\n");
     assert_eq!(rest.header("Has-More"), Some("false"));
     assert_eq!(etag(&rest), etag(&page), "the ETag is that of the prefix");
 
@@ -42,6 +42,31 @@ fn keys_are_listed_in_order_page_by_page() {
     }
 
     assert_eq!(client.request("GET", "/keys", &[("If-None-Match", &etag(&all))], &[]).status, 304);
+}
+
+#[test]
+fn a_listed_key_keeps_its_separators_unless_a_client_would_shorten_its_path() {
+    let node = Node::alone(&[]);
+    let mut client = node.client();
+
+    for (key, listed) in [
+        ("/", "/"),
+        ("/a//b/", "/a//b/"),
+        ("a%2Fb", "a%252Fb"),
+        ("a+b/c?d#e", "a%2Bb/c%3Fd%23e"),
+        ("a/.b/.../c.", "a/.b/.../c."),
+        ("user:zoe@example.com", "user:zoe@example.com"),
+        ("./a", ".%2Fa"),
+        ("a/../b", "a%2F..%2Fb"),
+        ("a/.", "a%2F."),
+    ] {
+        node.write(key, key);
+        assert_eq!(client.get("/keys").text(), format!("{listed}\n"));
+
+        assert_eq!(client.get(&format!("/map/{listed}")).text(), key);
+        assert_eq!(client.get(&format!("/keys?after={listed}")).text(), "");
+        assert_eq!(client.request("DELETE", &format!("/map?k={listed}"), &[], &[]).status, 204);
+    }
 }
 
 #[test]
@@ -62,8 +87,7 @@ fn a_separator_rolls_keys_up_into_folders() {
         ("separator=::&prefix=b", "b::", "false"),
     ] {
         let page = client.get(&format!("/keys?{query}"));
-        let lines = page.text().replace("%2F", "/").replace("%3A", ":");
-        assert_eq!(lines, names.replace(' ', "\n") + "\n", "{query}");
+        assert_eq!(page.text(), names.replace(' ', "\n") + "\n", "{query}");
         assert_eq!(page.header("Has-More"), Some(has_more), "{query}");
     }
 
@@ -91,7 +115,7 @@ fn a_level_has_a_tag_of_its_own_and_can_be_waited_for() {
         .send(format!("GET /keys?separator=/&wait=1m HTTP/1.1\r\nIf-None-Match: {level}\r\n\r\n"));
     eventually("the query is blocked", || same(node.count("blockedRequests"), 1));
     node.write("b/1", "v");
-    assert_eq!(client.response().text(), "a%2F\nb%2F\n");
+    assert_eq!(client.response().text(), "a/\nb/\n");
 }
 
 #[test]

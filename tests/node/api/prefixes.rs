@@ -38,7 +38,7 @@ fn values_are_read_by_prefix_in_each_representation() {
     );
 
     let ndjson = get_as(&mut client, "/map?prefix=a/", NDJSON);
-    assert_eq!(ndjson.header("Content-Type"), Some(NDJSON));
+    assert_eq!(ndjson.header("Content-Type"), Some("application/x-ndjson; charset=utf-8"));
     let all = ndjson.text();
     let lines: Vec<&str> = all.lines().collect();
     assert_eq!(lines.len(), 3, "{all}");
@@ -50,6 +50,10 @@ fn values_are_read_by_prefix_in_each_representation() {
 
     // The remaining TTL is a little under 3 600 000 ms.
     assert!(lines[2].contains("\",\"ttlMs\":3"), "{all}");
+
+    let lengths = get_as(&mut client, "/map?prefix=a/3", &format!("{NDJSON}; values=false")).text();
+    let start = format!("{{\"key\":\"a/3\",\"valueBytes\":5,\"version\":{},", etag(&put));
+    assert!(lengths.starts_with(&start) && lengths.contains(",\"ttlMs\":3"), "{lengths}");
 
     // All keys have the empty prefix, the empty key too.
     assert!(client.get("/map?prefix=").body.starts_with(b"=empty\na/1=\xff"));

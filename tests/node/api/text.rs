@@ -1,4 +1,4 @@
-//! Values as UTF-8 text, for clients that ask for it with `Accept: text/plain`.
+//! Values that are declared as UTF-8 text.
 
 use super::etag;
 use crate::support::{Node, Response, assert_refused, eventually, request_bytes, same};
@@ -42,19 +42,28 @@ fn every_read_declares_utf_8_to_a_client_that_asks_for_text() {
             assert_body(&request(&node, "HEAD", target, accept), TEXT, "");
             assert_body(&request(&node, "GET", target, accept), TEXT, body);
         }
-        for accept in [
-            "",
-            "*/*",
-            "text/plain, */*",
-            "text/plain, application/octet-stream",
-            "text/*, */*;q=0.1",
-        ] {
-            assert_body(&request(&node, "GET", target, accept), BYTES, body);
-        }
     }
 
     assert_body(&request(&node, "GET", "/map?prefix=absent", "text/plain"), TEXT, "");
     assert_refused(&request(&node, "GET", "/map?k=absent", "text/plain"), 404);
+}
+
+#[test]
+fn a_client_that_takes_bytes_too_gets_text_except_on_the_route_of_k8s_gossipcar() {
+    let node = Node::alone(&[]);
+    node.write("é", "Zoë");
+
+    for (target, body) in READS {
+        let media_type = if target.starts_with("/map?k=") { BYTES } else { TEXT };
+        for accept in ["", "*/*", "text/plain, application/octet-stream", "text/*, */*;q=0.1"] {
+            assert_body(&request(&node, "HEAD", target, accept), media_type, "");
+            assert_body(&request(&node, "GET", target, accept), media_type, body);
+        }
+
+        for accept in [BYTES, "application/octet-stream, */*;q=0.5", "text/plain;q=0, */*"] {
+            assert_body(&request(&node, "GET", target, accept), BYTES, body);
+        }
+    }
 }
 
 #[test]
@@ -85,6 +94,9 @@ fn bytes_that_are_not_utf_8_are_never_declared_as_text() {
     let both = request(&node, "GET", "/map?k=a&k=b", "text/plain");
     assert_body(&both, BYTES, b"a=Zo\xc3\xab\nb=Zo\xeb\n");
     assert_body(&request(&node, "GET", "/map?k=a&k=b", "text/*"), BYTES, &both.body);
+
+    assert_body(&request(&node, "GET", "/map/b", "*/*"), BYTES, b"Zo\xeb");
+    assert_body(&request(&node, "GET", "/map?prefix=", "*/*"), BYTES, &both.body);
 
     // Only the values in the response count.
     assert_body(&request(&node, "GET", "/map?prefix=&limit=1", "text/plain"), TEXT, "a=Zoë\n");

@@ -1,7 +1,7 @@
 //! `du`, and `ls --separator`.
 
 use super::{Scratch, assert_fails, run_client, stdout_of};
-use crate::support::Node;
+use crate::support::{Node, Proxy, fresh_ips, run};
 use gossip_sidecar::internals::core::store::{ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES};
 use serde_json::{Value, json};
 
@@ -50,7 +50,6 @@ fn the_total_and_the_tombstones_are_what_the_store_counts() {
     node.write("hidden", "a value");
     node.write("a/empty", "");
     node.write("a/é\n", b"\xff\0");
-    // As JSON this is too long for a page.
     node.write("b/large", vec![1; 1024 * 1024]);
     stdout_of(&node, &["put", "b/short-lived", "for an hour", "--ttl", "1h"]);
     node.write("gone", "soon");
@@ -61,6 +60,25 @@ fn the_total_and_the_tombstones_are_what_the_store_counts() {
     let live_bytes = node.count("storeBytes") - tombstone_bytes;
     assert_eq!(report["total"], json!({"keys": 5, "bytes": live_bytes}));
     assert_eq!(report["deleted"], json!({"keys": 1, "bytes": tombstone_bytes}));
+}
+
+#[test]
+fn du_and_a_dry_run_download_no_values() {
+    let node = Node::alone(&[]);
+    node.write("a/large", "precious".repeat(1000));
+    let proxy = Proxy::to(node.http, fresh_ips(1)[0]);
+
+    for command in [
+        &["du", "a/"][..],
+        &["del", "--dry-run", "--prefix", "a/"],
+        &["del", "--dry-run", "a/large"],
+    ] {
+        let output = run(&[command, &["--server", &proxy.address.to_string()]].concat(), &[]);
+        assert!(output.status.success(), "{output:?}");
+
+        let received = proxy.tapes().pop().expect("the command has connected").responder;
+        assert!(!String::from_utf8(received).unwrap().contains("precious"), "{command:?}");
+    }
 }
 
 #[test]
@@ -90,7 +108,7 @@ fn ls_lists_one_level() {
     let level =
         |arguments: &[&str]| stdout_of(&node, &[&["ls", "--separator=/"], arguments].concat());
 
-    assert_eq!(level(&[]), "cart%2F\nflags%2F\nmotd\nz%3A%3A1\n");
+    assert_eq!(level(&[]), "cart/\nflags/\nmotd\nz::1\n");
     assert_eq!(level(&["--encoded", "cart%2F", "-0"]), "cart/1/\0cart/2/\0cart/size\0");
     assert_eq!(level(&["cart/", "--values"]), "cart/1/\ncart/2/\ncart/size=v\n");
 
@@ -106,6 +124,6 @@ fn ls_goes_on_behind_a_page_that_ends_with_a_folder() {
     let records = keys.map(|key| format!("{{\"key\":\"{key}\",\"value\":\"v\"}}\n"));
     run_client(&node, &["import"], records.collect::<String>().as_bytes());
 
-    let folders: String = (0..1500).map(|number| format!("{number:04}%2F\n")).collect();
+    let folders: String = (0..1500).map(|number| format!("{number:04}/\n")).collect();
     assert_eq!(stdout_of(&node, &["ls", "--separator", "/"]), folders);
 }

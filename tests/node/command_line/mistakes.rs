@@ -1,7 +1,8 @@
 //! What keeps a user from a mistake, or points one out.
 
-use super::{Scratch, assert_fails, assert_notes, run_client, stderr, stdout, stdout_of};
-use crate::support::{Node, run};
+use super::{Scratch, assert_fails, assert_notes, respond, run_client, stderr, stdout, stdout_of};
+use crate::support::{Cluster, Node, fresh_ips, run};
+use std::net::TcpListener;
 
 /// A node with a default for `flags/plain` and for `flags/hidden`, and a value over the latter.
 fn node_with_defaults(defaults: &Scratch) -> Node {
@@ -22,8 +23,8 @@ fn a_dry_run_lists_what_del_then_deletes() {
     let before = stdout_of(&node, &["export"]);
 
     for (selection, listed) in [
-        (&["--prefix", "flags/"][..], "flags%2Fhidden\n"),
-        (&["--all"], "flags%2Fhidden\nother\n"),
+        (&["--prefix", "flags/"][..], "flags/hidden\n"),
+        (&["--all"], "flags/hidden\nother\n"),
         (&["other", "absent", "flags/plain", "other"], "other\n"),
     ] {
         let output = run_client(&node, &[&["del", "--dry-run"], selection].concat(), b"");
@@ -34,6 +35,49 @@ fn a_dry_run_lists_what_del_then_deletes() {
     assert_eq!(stdout_of(&node, &["export"]), before);
 
     assert_notes(&run_client(&node, &["del", "--all"], b""), &["deleted 2 keys"]);
+}
+
+#[test]
+fn a_confirmed_del_can_be_repeated() {
+    let defaults = Scratch::new();
+    defaults.file("overridden", "on");
+    let cluster = Cluster::start(2, &[("DEFAULTS_DIR", &defaults.path)]);
+    let del = |node: &Node, selection: &[&str], options: &[&str]| {
+        run_client(node, &[&["del"], selection, options].concat(), b"")
+    };
+    let selections = [&["a"][..], &["overridden"], &["a", "b/1"], &["--prefix", "b/"], &["--all"]];
+
+    let node = &cluster.nodes[0];
+    for selection in selections {
+        for key in ["a", "overridden", "b/1"] {
+            node.write(key, "off");
+        }
+        let confirmed = ["--replicas", "1", "--wait", "1m"];
+        assert!(del(node, selection, &confirmed).status.success());
+
+        assert_notes(&del(node, selection, &confirmed), &["deleted 0 keys"]);
+        assert_notes(&del(node, selection, &["--replicas", "1", "--dry-run"]), &["0 keys"]);
+        assert_fails(&del(node, selection, &[]), 1, &[]);
+    }
+
+    // With a precondition, the replicas are not asked for the key.
+    assert_fails(&del(node, &["overridden"], &["--replicas", "1", "--if-match", "*"]), 1, &["404"]);
+
+    // The group has no second replica.
+    for selection in selections {
+        let unconfirmed = del(node, selection, &["--replicas", "2", "--wait", "10ms"]);
+        assert_fails(&unconfirmed, 1, &["504"]);
+    }
+}
+
+#[test]
+fn the_404_of_another_server_confirms_no_deletion() {
+    let listener = TcpListener::bind((fresh_ips(1)[0], 0)).unwrap();
+    let server = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || respond(&listener.accept().unwrap().0, "404 Not Found", "no page"));
+
+    let output = run(&["del", "a", "--replicas", "ready", "--server", &server], &[]);
+    assert_fails(&output, 1, &["no page (404)"]);
 }
 
 #[test]
@@ -48,17 +92,17 @@ fn a_backup_can_leave_defaults_out() {
 #[test]
 fn a_flag_that_only_looks_like_a_boolean_is_written_with_a_warning() {
     let node = Node::alone(&[]);
-    let output = run_client(&node, &["put", "flags/x", "False"], b"");
+    let output = run_client(&node, &["put", "flags/x", "No"], b"");
     assert_notes(&output, &["\"flags/x\" is a string", "write off"]);
-    assert_eq!(node.read("flags/x"), "False");
+    assert_eq!(node.read("flags/x"), "No");
 
-    let output = run_client(&node, &["import", "--prefix", "flags/"], br#"{"y": "ON"}"#);
+    let output = run_client(&node, &["import", "--prefix", "flags/"], br#"{"y": "YES"}"#);
     assert!(stderr(&output).contains("line 1: the flag \"flags/y\" is a string"));
 
-    let output = run_client(&node, &["put", "on/x", "OFF", "--flags-prefix", "on/"], b"");
+    let output = run_client(&node, &["put", "on/x", "no", "--flags-prefix", "on/"], b"");
     assert_notes(&output, &["write off"]);
-    stdout_of(&node, &["put", "flags/x", "false"]);
-    stdout_of(&node, &["put", "no-flag", "False"]);
+    stdout_of(&node, &["put", "flags/x", "False"]);
+    stdout_of(&node, &["put", "no-flag", "no"]);
 }
 
 #[test]

@@ -66,7 +66,7 @@ fn a_terminal_gets_keys_as_they_are_typed_and_a_pipe_gets_them_encoded() {
     assert!(on_terminal(&node, "del --all --dry-run").starts_with(shown));
     assert_eq!(on_terminal(&node, "ls --separator /"), "flags/\nuser/\n");
 
-    let encoded = "flags%2Fa%20b\nuser%2F%1B%0A\n";
+    let encoded = "flags/a%20b\nuser/%1B%0A\n";
     assert_eq!(on_terminal(&node, "ls --encoded"), encoded);
     assert_eq!(stdout_of(&node, &["ls"]), encoded);
 }

@@ -14,7 +14,9 @@ fn a_value_is_served_as_json_or_text_if_that_is_what_it_is() {
     for (value, accept, media_type) in [
         (&b"{\"on\": true}\n"[..], json, Some(json)),
         (b"42", "application/json, application/*+json", Some(json)),
-        (b"42", "application/json, text/plain, */*", Some(bytes)),
+        (b"42", "application/json, text/plain, */*", Some(text)),
+        (b"\xff", "application/json, text/plain, */*", Some(bytes)),
+        (b"<!DOCTYPE html><script></script>", "text/html, */*;q=0.8", Some(text)),
         (b"on", "application/json, text/plain", Some(text)),
         (b"on", json, None),
         (b"\xff", "text/plain", None),
@@ -57,7 +59,9 @@ fn no_response_may_be_sniffed() {
     let node = Node::alone(&[]);
     node.write("visitors", "42");
 
-    for target in ["/map?k=visitors", "/map/absent", "/stats", "/metrics", "/", "/not valid"] {
+    for target in
+        ["/map/visitors", "/map?k=visitors", "/map/absent", "/stats", "/metrics", "/", "/not valid"]
+    {
         let head = node.client().get(target).head;
         assert_eq!(head.matches("X-Content-Type-Options: nosniff").count(), 1, "{head}");
     }

@@ -16,7 +16,7 @@ fn exactly_the_keys_with_the_prefix_are_deleted_and_counted() {
         let response = node.request("DELETE", "/map?prefix=a%2F", b"");
         assert_eq!((response.status, response.header("Deleted")), (200, Some(count)));
         assert_eq!(response.text(), format!("{count}\n"));
-        assert_eq!(client.get("/keys").text(), "a\nba%2F\n");
+        assert_eq!(client.get("/keys").text(), "a\nba/\n");
     }
 
     let unconfirmed = node.request("DELETE", "/map?prefix=b&replicas=1&wait=0s", b"");

@@ -1,4 +1,4 @@
-//! A proxy in front of a node's peer port, which records the bytes that pass.
+//! A proxy in front of one of a node's ports, which records the bytes that pass.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
