@@ -5,14 +5,14 @@ import concurrent.futures
 import contextlib
 import dataclasses
 import pathlib
-import statistics
 import subprocess
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from delay import distant_hosts
 from network import Host
-from push import sidecar_systems
+from push import Sample, group_of, sidecar_systems
+from regressions import TODAY
 from systems import (
     VALUE_BYTES,
     Connection,
@@ -29,9 +29,17 @@ PRIMARY_PORT = 7340
 REPLICA_PORTS = (7341, 7342)
 VALUE = b"x" * VALUE_BYTES
 
-ROUND_TRIP_S = 0.04
-# The first writes open the connections, so the median of these is that of a group in use.
-DISTANT_WRITES = 11
+ROUND_TRIP_S = 0.1
+GROUP_SIZES = (12, 24, 40, 60, 64, 80, 100)
+# That of the manifests, which decides how many peers a pod accepts.
+LIMIT_MIB = 31
+# A pod closes a connection that it has not used for 60 s, and its rounds take a while to slow down.
+IDLE_S = 90
+TIMED_WRITES = 7
+# How many pods at a time make the writes that only open connections.
+WARMING_AT_ONCE = 4
+
+OPEN, CLOSED, ALL_WRITE = "open connections", "closed connections", "all pods writing"
 
 
 @dataclasses.dataclass
@@ -44,15 +52,32 @@ class Target:
     ending: bytes
 
 
-def confirmed(options: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
+@dataclasses.dataclass
+class DistantGroup:
+    hosts: list[Host]
+    processes: Processes
+    # Closing it ends the group.
+    stack: contextlib.ExitStack
+
+
+def confirmed(options: argparse.Namespace) -> Iterator[Sample]:
     yield from rates(options)
-    for pods in [3] if options.smoke else [12, 24]:
-        yield from round_trips(options, pods)
+
+    sizes = (3,) if options.smoke else GROUP_SIZES
+    for name, binary in options.binaries.items():
+        yield from sidecar_round_trips(name, binary, sizes, idle_s=0 if options.smoke else IDLE_S)
+    for size in sizes:
+        yield from redis_round_trips(size)
 
 
-def rates(options: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
+def rates(options: argparse.Namespace) -> Iterator[Sample]:
+    starts = sidecar_systems(options)
+    if not options.against:
+        (release,) = (binary for name, binary in options.contenders.items() if name != TODAY)
+        starts["last release, encrypted"] = group_of(release, is_encrypted=True)
+
     with Processes() as processes:
-        targets = {name: sidecar_target(start(processes, 3)[0], "2") for name, start in sidecar_systems(options).items()}
+        targets = {name: sidecar_target(start(processes, 3)[0], "2") for name, start in starts.items()}
         targets["Redis"] = redis_group(processes)
 
         for clients in [8] if options.smoke else [1, 8, 32]:
@@ -61,30 +86,65 @@ def rates(options: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
                 yield f"confirmed writes, {clients} at a time, thousand/s", name, rate / 1000
 
 
-def round_trips(options: argparse.Namespace, pods: int) -> Iterator[tuple[str, str, float]]:
-    for name, binary in turns(options, [*options.binaries.items(), ("Redis", None)]):
-        with contextlib.ExitStack() as stack:
-            hosts = distant_hosts(stack, pods, ROUND_TRIP_S / 2)
-            processes = stack.enter_context(Processes())
+def sidecar_round_trips(name: str, binary: pathlib.Path, sizes: Sequence[int], idle_s: float) -> Iterator[Sample]:
+    target = sidecar_target("127.0.0.1", "ready")
+    with contextlib.ExitStack() as stack:
+        # All groups exist at once, so that they share the wait for their connections to close.
+        groups = [stack.enter_context(distant_group(size)) for size in sizes]
+        for group in groups:
+            start_sidecars(group, binary)
+        time.sleep(idle_s)
 
-            # The client is on the first host, and writes to the sidecar or the primary there.
-            stack.enter_context(hosts[0].entered())
+        for group in groups:
+            for situation, writers in situations(group, target):
+                yield from timed_writes(name, group, situation, writers, target)
+            group.stack.close()
 
-            target = distant_sidecars(processes, binary, hosts) if binary else distant_redis(processes, hosts)
-            yield f"a confirmed write to {pods} distant pods, round trips", name, median_write_s(target) / ROUND_TRIP_S
+
+def situations(group: DistantGroup, target: Target) -> Iterator[tuple[str, list[Host]]]:
+    """Brings about one situation after the other. Yields each, with the pods whose writes are to be timed in it."""
+    # Only a pod's first write finds its connections closed.
+    yield CLOSED, group.hosts[:3]
+
+    yield OPEN, [group.hosts[0]] * TIMED_WRITES
+
+    with concurrent.futures.ThreadPoolExecutor(WARMING_AT_ONCE) as pool:
+        list(pool.map(lambda host: time_write_s(host, target), group.hosts))
+    yield ALL_WRITE, group.hosts[:TIMED_WRITES]
 
 
-def distant_sidecars(processes: Processes, binary: pathlib.Path, hosts: list[Host]) -> Target:
-    service = ",".join(host.address for host in hosts)
-    key_file = processes.file("keys", subprocess.check_output([binary, "keygen"], text=True))
-    for host in hosts:
-        processes.start([*host.prefix, binary], CLIENT_PORT="8080", SERVICE_DNS_NAME=service, MY_POD_IP=host.address,
-                        GOSSIP_KEY_FILE=key_file, LOG_LEVEL="error")
+def redis_round_trips(size: int) -> Iterator[Sample]:
+    """Its replicas are always connected, and only the primary takes writes."""
+    with distant_group(size) as group:
+        primary = group.hosts[0]
+        with primary.entered():
+            target = distant_redis(group.processes, group.hosts)
+        yield from timed_writes("Redis", group, OPEN, [primary] * TIMED_WRITES, target)
 
-    for host in hosts:
+
+def timed_writes(system: str, group: DistantGroup, situation: str, writers: list[Host], target: Target) -> Iterator[Sample]:
+    figure = f"a confirmed write with {situation}, {len(group.hosts)} distant pods, round trips"
+    for host in writers:
+        yield figure, system, time_write_s(host, target) / ROUND_TRIP_S
+
+
+@contextlib.contextmanager
+def distant_group(size: int) -> Iterator[DistantGroup]:
+    with contextlib.ExitStack() as stack:
+        hosts = distant_hosts(stack, size, ROUND_TRIP_S / 2)
+        yield DistantGroup(hosts, stack.enter_context(Processes()), stack)
+
+
+def start_sidecars(group: DistantGroup, binary: pathlib.Path) -> None:
+    service = ",".join(host.address for host in group.hosts)
+    key_file = group.processes.file("keys", subprocess.check_output([binary, "keygen"], text=True))
+    for host in group.hosts:
+        group.processes.start([*host.prefix_with_limit(LIMIT_MIB), binary], CLIENT_PORT="8080", SERVICE_DNS_NAME=service,
+                              MY_POD_IP=host.address, GOSSIP_KEY_FILE=key_file, MAX_STORE_BYTES="4MiB", LOG_LEVEL="error")
+
+    for host in group.hosts:
         with host.entered():
             wait_until("the sidecar is ready", lambda: is_ready("127.0.0.1"))
-    return sidecar_target("127.0.0.1", "ready")
 
 
 def distant_redis(processes: Processes, hosts: list[Host]) -> Target:
@@ -132,14 +192,15 @@ def keep_writing(target: Target, number: int, until: float) -> int:
     return count
 
 
-def median_write_s(target: Target) -> float:
-    connection = Connection(target.address)
-    times_s = []
-    for number in range(DISTANT_WRITES):
+def time_write_s(host: Host, target: Target) -> float:
+    """The client is on the host, and writes to the sidecar or the primary there."""
+    with host.entered():
+        connection = Connection(target.address)
+
+    with connection.socket:
         began = time.perf_counter()
-        write(connection, target, number)
-        times_s.append(time.perf_counter() - began)
-    return statistics.median(times_s)
+        write(connection, target, 0)
+        return time.perf_counter() - began
 
 
 def write(connection: Connection, target: Target, number: int) -> None:

@@ -11,6 +11,7 @@ import threading
 import time
 
 from network import Host
+from systems import SUBNETS
 
 TUNSETIFF, TUN_WITHOUT_HEADERS = 0x400454CA, 0x1001
 MAX_PACKET_BYTES = 2048
@@ -20,7 +21,8 @@ DESTINATION = slice(16, 20)
 
 def distant_hosts(stack: contextlib.ExitStack, count: int, one_way_s: float) -> list[Host]:
     """Each packet between two of them takes `one_way_s`. They last as long as the stack."""
-    hosts = [Host(stack, f"198.19.9.{index + 1}") for index in range(count)]
+    subnet = next(SUBNETS)
+    hosts = [Host(stack, f"198.18.{subnet}.{index + 1}") for index in range(count)]
     devices = {socket.inet_aton(host.address): open_tunnel(stack, host) for host in hosts}
 
     should_stop = threading.Event()

@@ -16,12 +16,6 @@ LIMITS = {"the manifests' limit": 31, "a limit of 128 MiB": 128, "no limit": Non
 # The keys and the bytes of their values, which nearly fill the manifests' 4 MiB.
 MAPS = {"small values": (19_000, 100), "large values": (4, 1_000_000)}
 
-# The sidecar only reads these files, so it behaves as under a real limit. tests/vm has a real one.
-IMITATE_LIMIT = """
-    mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup &&
-    echo "$1" >memory.max && echo 0 >memory.current && echo anon 0 >memory.stat && exec "$2"
-"""
-
 
 def distance(options: argparse.Namespace) -> Iterator[tuple[str, str, float]]:
     maps = {"one key": (1, 100)} if options.smoke else MAPS
@@ -38,8 +32,7 @@ def time_to_fetch(binary: str, limit_mib: int | None, keys: int, value_bytes: in
         processes = stack.enter_context(Processes())
 
         def start(host: Host, ready_timeout: str) -> Connection:
-            limit = str(limit_mib << 20) if limit_mib else "max"
-            processes.start([*host.prefix, "sh", "-c", IMITATE_LIMIT, "sh", limit, binary], CLIENT_PORT="8080", LOG_LEVEL="error",
+            processes.start([*host.prefix_with_limit(limit_mib), binary], CLIENT_PORT="8080", LOG_LEVEL="error",
                             SERVICE_DNS_NAME=",".join(it.address for it in hosts), MY_POD_IP=host.address,
                             MAX_STORE_BYTES="4MiB", READY_TIMEOUT=ready_timeout)
             with host.entered():

@@ -13,6 +13,12 @@ ETHERNET_HEADER_BYTES = 14
 # With the same address at both ends a link needs no ARP, so it carries nothing but what is measured.
 MAC = "02:00:00:00:00:01"
 
+# The sidecar only reads these files, so it behaves as under a real limit. tests/vm has a real one.
+IMITATE_LIMIT = """
+    mount -t tmpfs none /sys/fs/cgroup && cd /sys/fs/cgroup &&
+    echo "$1" >memory.max && echo 0 >memory.current && echo anon 0 >memory.stat && exec "$2"
+"""
+
 
 def libc(function, *arguments):
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
@@ -34,6 +40,10 @@ class Host:
         subprocess.run(["ip", "netns", "add", self.name], check=True)
         stack.callback(subprocess.run, ["ip", "netns", "delete", self.name])
         self.ip("link set lo up")
+
+    def prefix_with_limit(self, limit_mib: int | None) -> list[str]:
+        """Like `prefix`, for a sidecar that is to believe in this memory limit."""
+        return [*self.prefix, "sh", "-c", IMITATE_LIMIT, "sh", str(limit_mib << 20) if limit_mib else "max"]
 
     def ip(self, *commands):
         subprocess.run(["ip", "-n", self.name, "-batch", "-"], input="\n".join(commands), text=True, check=True)
