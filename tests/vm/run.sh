@@ -5,6 +5,7 @@
 # Usage: tests/vm/run.sh BINARY [PATTERN [SECONDS]]
 #   PATTERN  picks cases by their names, such as large-uploads
 #   SECONDS  how long the case bad-habits lasts on the guest's clock [20]; each 60 also add an outage to the case nfs
+# The case forty-pods takes minutes, so it runs only if PATTERN picks it, or with 600 SECONDS or more, as in `./test.sh all`.
 # Needs rustc, PYTHON [python3] with PyYAML, and the tools that ./test.sh lists for vm. SEED repeats the cuts' delays,
 # and which cases have four workers. KERNELS [linux-6.1] names the kernels on which the cases about memory run.
 here=$(dirname "${BASH_SOURCE[0]}")
@@ -16,6 +17,7 @@ PATH=$PATH:/usr/sbin:/sbin
 
 pattern=${2:-.}
 seconds=${3:-20}
+long_run_seconds=600
 cuts=3
 disk=$scratch/disk
 RANDOM=${SEED:-$RANDOM}
@@ -73,6 +75,9 @@ for kernel in ${KERNELS:-linux-6.1}; do
     [[ ! bad-habits =~ $pattern ]] ||
         boot "bad-habits, $kernel" -k "$kernel" -t $((900 + 30 * seconds)) env HTTP_THREADS=4 guest bad-habits "$seconds"
 done
+if [[ forty-pods =~ $pattern && ($pattern != . || $seconds -ge $long_run_seconds) ]]; then
+    boot forty-pods -t 3600 env HTTP_THREADS=4 guest forty-pods
+fi
 [[ ! power-cuts =~ $pattern ]] || power_cuts
 [[ ! mirror =~ $pattern ]] || many_files
 [[ ! nfs =~ $pattern ]] || boot nfs -t $((900 + seconds)) guest nfs $((1 + seconds / 60))

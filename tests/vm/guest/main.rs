@@ -14,6 +14,7 @@ mod peers;
 mod witnesses;
 mod memory;
 mod habits;
+mod large_group;
 mod power;
 mod mirror;
 mod nfs;
@@ -29,6 +30,7 @@ fn main() {
         ["list"] => memory::CASES.iter().for_each(|(name, _)| println!("{name}")),
         ["enter", ref arguments @ ..] => sidecar::enter_container(arguments),
         ["bad-habits", seconds] => habits::all_at_once(Duration::from_secs(number(seconds))),
+        ["forty-pods"] => large_group::confirmed_writes(),
         ["mirror", limit_mib] => mirror::many_keys(number(limit_mib)),
         ["nfs", outages] => nfs::outages(number(outages) as usize),
         ["restore", cuts] => drop(power::restore(number(cuts))),

@@ -202,10 +202,7 @@ fn waiting_clients() {
     let sidecar = Sidecar::full(Group::ALONE);
     let threads_before = sidecar.threads();
 
-    let queries = open_clients(400, &get("/map/awaited?wait=60s"));
-    let feeds = open_clients(100, &feed("awaited"));
-    let all_wait = eventually(|| (metric("blocked_requests"), metric("feeds")) == (400, 100));
-    assert!(all_wait, "400 blocking queries and 100 feeds do not wait at once");
+    let clients = WaitingClients::open(400);
     let threads_meanwhile = sidecar.threads();
 
     let workers = sidecar.workers_with_clients();
@@ -214,17 +211,42 @@ fn waiting_clients() {
 
     assert_eq!(ask(&put("awaited", "come")).status, 201);
     let began = Instant::now();
-    let bodies = tally(queries.into_iter().map(|mut query| query.receive().unwrap().text()));
-    check(bodies.keys().eq(["come"]), format!("all blocking queries hear a write: {bodies:?}"));
-
-    let heard = feeds.into_iter().filter_map(|mut feed| feed.skip_to("\"come\"").ok()).count();
-    check(heard == 100, format!("{heard} of 100 feeds hear it"));
+    clients.check_heard("come");
 
     let took = began.elapsed();
     check(took < Duration::from_secs(1), format!("none waits for a timer: it takes {took:.1?}"));
 
     let threads = [threads_before, threads_meanwhile, sidecar.threads()];
     check(threads == [threads_before; 3], format!("the number of threads stays: {threads:?}"));
+}
+
+/// Blocking queries and feeds that wait for the key `awaited`.
+pub struct WaitingClients {
+    queries: Vec<Client>,
+    feeds: Vec<Client>,
+}
+
+impl WaitingClients {
+    pub fn open(query_count: usize) -> Self {
+        let queries = open_clients(query_count, &get("/map/awaited?wait=60s"));
+        let feeds = open_clients(100, &feed("awaited"));
+
+        let all_wait = || metric("blocked_requests") == query_count && metric("feeds") == 100;
+        assert!(
+            eventually(all_wait),
+            "{query_count} blocking queries and 100 feeds do not wait at once"
+        );
+        Self { queries, feeds }
+    }
+
+    pub fn check_heard(self, value: &str) {
+        let bodies = tally(self.queries.into_iter().map(|mut it| it.receive().unwrap().text()));
+        check(bodies.keys().eq([value]), format!("all blocking queries hear a write: {bodies:?}"));
+
+        let quoted = format!("{value:?}");
+        let heard = self.feeds.into_iter().filter_map(|mut it| it.skip_to(&quoted).ok()).count();
+        check(heard == 100, format!("{heard} of 100 feeds hear it"));
+    }
 }
 
 fn open_clients(count: usize, request: &str) -> Vec<Client> {
