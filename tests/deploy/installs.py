@@ -137,8 +137,9 @@ def by_helm_release(deployment):
 
 
 def workload_in(objects):
-    """For a CronJob, its Job."""
-    [found] = [it for it in objects if it["kind"] in ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"]]
+    """For a CronJob, its Job. The restore's suspended CronJob has the backup's sidecar, as tests/manifests/backup.py checks."""
+    kinds = ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"]
+    [found] = [it for it in objects if it["kind"] in kinds and not it["spec"].get("suspend")]
     return found["spec"].get("jobTemplate", found)
 
 

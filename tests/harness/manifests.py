@@ -17,7 +17,9 @@ KUSTOMIZE = ["kustomize", "build"] if shutil.which("kustomize") else ["kubectl",
 
 
 def objects_in(text):
-    return [it for it in yaml.safe_load_all(text) if it]
+    """With the items of a List in its place."""
+    documents = [it for it in yaml.safe_load_all(text) if it]
+    return [it for document in documents for it in (document["items"] if document.get("kind") == "List" else [document])]
 
 
 def layer(documents=(), components=(), **fields):

@@ -38,6 +38,7 @@ INSTALL = ["sidecar", "backup"]
 IMAGES = [{"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar", "newTag": "9"}]
 BACKUP_LABEL = "gossip-sidecar/backup-of"
 OLDEST_KUBERNETES = "1.29"
+SHELL_IMAGE = "busybox:1.37"
 
 
 def is_of_backup(document):
@@ -45,13 +46,18 @@ def is_of_backup(document):
 
 
 def backup_in(objects):
-    """The claim and the CronJob."""
-    by_kind = {it["kind"]: it for it in objects if is_of_backup(it)}
-    return by_kind["PersistentVolumeClaim"], by_kind["CronJob"]
+    """The claim, the backup's CronJob, and the restore's."""
+    [claim] = [it for it in objects if is_of_backup(it) and it["kind"] == "PersistentVolumeClaim"]
+    cronjobs = [it for it in objects if is_of_backup(it) and it["kind"] == "CronJob"]
+    return claim, *sorted(cronjobs, key=lambda it: it["metadata"]["name"])
 
 
-def job_in(objects):
-    return backup_in(objects)[1]["spec"]["jobTemplate"]
+def jobs_in(objects):
+    return [it["spec"]["jobTemplate"] for it in backup_in(objects)[1:]]
+
+
+def containers_of(job):
+    return pod_of(job)["spec"]["initContainers"] + pod_of(job)["spec"]["containers"]
 
 
 def volume_of(owner, name):
@@ -60,28 +66,31 @@ def volume_of(owner, name):
 
 
 def check_fits_group(text, objects):
-    claim, cronjob = backup_in(objects)
-    job = job_in(objects)
+    claim, *cronjobs = backup_in(objects)
     main = next(it for it in objects if it["kind"] in SIDECAR_FOR and it["metadata"]["name"].endswith("my-shop"))
     [service] = [it for it in objects if it["kind"] == "Service" and GROUP_LABEL in it["metadata"]["labels"]]
 
-    found = {
-        "names": [it["metadata"]["name"] for it in [claim, cronjob]],
-        "namespaces": [it["metadata"].get("namespace") for it in [claim, cronjob]],
-        "claim": volume_of(job, "backup")["persistentVolumeClaim"]["claimName"],
-        "key": volume_of(job, "gossip-key"),
-        "images": [it["image"] for it in pod_of(job)["spec"]["initContainers"]],
-        "settings": [settings_of(job)[it] for it in ["CLUSTER", "PEER_PORT", "SERVICE_DNS_NAME"]],
-    }
+    name = main["metadata"]["name"]
+    namespace = main["metadata"].get("namespace")
+    places = [(it["metadata"]["name"], it["metadata"].get("namespace")) for it in [claim, *cronjobs]]
+    suffixes = ["gossip-backup", "gossip-backup", "map-restore"]
+    same(f"{text}: the objects are named after the group", places, [(f"{name}-{it}", namespace) for it in suffixes])
+
+    def references(job):
+        return {
+            "claim": volume_of(job, "backup")["persistentVolumeClaim"]["claimName"],
+            "key": volume_of(job, "gossip-key"),
+            "images": {("command" in it, it["image"]) for it in containers_of(job)},
+            "settings": [settings_of(job)[it] for it in ["CLUSTER", "PEER_PORT", "SERVICE_DNS_NAME"]],
+        }
+
     expected = {
-        "names": [main["metadata"]["name"] + "-gossip-backup"] * 2,
-        "namespaces": [main["metadata"].get("namespace")] * 2,
         "claim": claim["metadata"]["name"],
         "key": volume_of(main, "gossip-key"),
-        "images": [init_container(main)["image"]] * 2,
+        "images": {(False, init_container(main)["image"]), (True, SHELL_IMAGE)},
         "settings": [settings_of(main)["CLUSTER"], settings_of(main)["PEER_PORT"], service["metadata"]["name"]],
     }
-    same(f"{text}: the backup fits the group", found, expected)
+    same(f"{text}: both Jobs fit the group", [references(it) for it in jobs_in(objects)], [expected] * 2)
 
 
 def test_each_kind_gets_a_backup_and_stays_as_it_was():
@@ -113,7 +122,7 @@ def test_the_backup_follows_what_any_layer_changes():
 
     patches = [{"target": {"kind": "Deployment"}, "patch": yaml.safe_dump(port)}]
     found = kustomize(layer([shop()], ["sidecar"], patches=patches), layer([], ["backup"]))
-    same("the backup takes a base's peer port", settings_of(job_in(found))["PEER_PORT"], "7000")
+    same("both Jobs take a base's peer port", [settings_of(it)["PEER_PORT"] for it in jobs_in(found)], ["7000"] * 2)
 
 
 def test_the_order_of_the_components_does_not_matter():
@@ -123,7 +132,9 @@ def test_the_order_of_the_components_does_not_matter():
     same("before or after the other components, all objects are the same", first, last)
     same("and the backup is as without them", backup_in(first), backup_in(kustomize(layer([shop()], INSTALL))))
 
-    job = job_in(first)
+    job, restore = jobs_in(first)
+    same("the restore's pod has the backup's labels", pod_of(restore)["metadata"], pod_of(job)["metadata"])
+
     [policy] = [it["spec"] for it in first if it["kind"] == "NetworkPolicy"]
     check(any(selects(it["podSelector"], job) for it in policy["ingress"][0]["from"]), "allow-peers admits the backup's pod", policy)
 
@@ -141,7 +152,7 @@ def test_only_the_main_workload_of_several_counts():
 
     found = kustomize(layer([member, main, *bystanders], ["only-labelled", *INSTALL]))
     check_fits_group("several workloads", found)
-    check("nodeSelector" not in pod_of(job_in(found))["spec"], "the backup takes nothing from a member", job_in(found))
+    check("nodeSelector" not in str(jobs_in(found)), "the Jobs take nothing from a member", jobs_in(found))
     same("the bystanders are unchanged", [it for it in bystanders if it not in found], [])
 
 
@@ -155,7 +166,7 @@ def test_the_pod_pulls_and_runs_where_the_workload_does():
         "nodeSelector": {"pool": "1"},
         "tolerations": [{"key": "dedicated", "operator": "Exists"}],
     }
-    plain = pod_of(job_in(kustomize(layer([shop()], INSTALL))))["spec"]
+    plain = [pod_of(it)["spec"] for it in jobs_in(kustomize(layer([shop()], INSTALL)))]
 
     for own, added in [
         (taken, taken),
@@ -163,14 +174,14 @@ def test_the_pod_pulls_and_runs_where_the_workload_does():
         ({"affinity": apart}, {}),
         ({"affinity": None, "hostNetwork": True, "securityContext": {"runAsUser": 0}}, {}),
     ]:
-        found = pod_of(job_in(kustomize(layer([shop(**own)], INSTALL))))["spec"]
-        same(f"of {list(own)}, the pod takes {list(added)}", found, plain | added)
+        found = [pod_of(it)["spec"] for it in jobs_in(kustomize(layer([shop(**own)], INSTALL)))]
+        same(f"of {list(own)}, both pods take {list(added)}", found, [it | added for it in plain])
 
 
 def test_a_name_that_is_too_long_fails_the_build():
     check_refusal("a name of 39 characters", try_to_kustomize(layer([workload(name="a" * 39)], INSTALL)), "at-most-38-characters")
-    _, cronjob = backup_in(kustomize(layer([workload(name="a" * 38)], INSTALL)))
-    same("a name of 38 gives the longest that a CronJob may have", len(cronjob["metadata"]["name"]), 52)
+    _, *cronjobs = backup_in(kustomize(layer([workload(name="a" * 38)], INSTALL)))
+    same("a name of 38 gives the longest that a CronJob may have", max(len(it["metadata"]["name"]) for it in cronjobs), 52)
 
 
 def test_the_manuals_patches_leave_the_backup_alone():
@@ -186,7 +197,9 @@ def test_the_manuals_patches_leave_the_backup_alone():
 
 def test_the_backup_has_room_for_the_size_that_the_manual_promises():
     [mebibytes] = re.findall(r"room for a map of (\d+) MiB", (ROOT / "docs/OPERATIONS.md").read_text())
-    job = job_in(kustomize(layer([shop()], INSTALL)))
+    job, restore = jobs_in(kustomize(layer([shop()], INSTALL)))
+    sidecar = {field: value for field, value in init_container(restore).items() if field != "args"}
+    same("the restore has the backup's sidecar", sidecar, init_container(job))
     same("the backup's size limit", settings_of(job)["MAX_STORE_BYTES"], f"{mebibytes}MiB")
 
     [needed] = re.findall(r"(\d+) MiB +limits.memory", run(BINARY, "sizing", env=settings_of(job)))
@@ -198,31 +211,39 @@ def test_the_patches_in_the_components_comment_apply():
     comment = "".join(re.findall(r"^#(   .*\n)", (FOLDER / "kustomization.yaml").read_text().partition("these patches")[2], re.MULTILINE))
     found = kustomize(layer([shop()], INSTALL, patches=yaml.safe_load(textwrap.dedent(comment))))
 
-    pod = pod_of(job_in(found))["spec"]
-    [keep] = pod["containers"]
-    variables = {it["name"]: it.get("value") for it in keep["env"]}
-    check(variables["UPLOAD"] and "POD" in variables and "command" in keep, "the upload is added to the script's container", keep)
-    same("on OpenShift, no id is left", re.findall(r"runAsUser|runAsGroup|fsGroup\b", str(pod)), [])
-    same("the claim is larger", backup_in(found)[0]["spec"]["resources"]["requests"]["storage"], "5Gi")
+    for job in jobs_in(found):
+        [keep] = pod_of(job)["spec"]["containers"]
+        variables = {it["name"]: it.get("value") for it in keep["env"]}
+        check(variables["UPLOAD"] and "POD" in variables and "command" in keep, "the upload is added to the script's container", keep)
+        same("on OpenShift, no id is left", re.findall(r"runAsUser|runAsGroup|fsGroup\b", str(job)), [])
+
+    claim, _, restore = backup_in(found)
+    same("the claim is larger", claim["spec"]["resources"]["requests"]["storage"], "5Gi")
+    same("the new schedule does not start a restore", restore["spec"]["suspend"], True)
+
+    limits = [(it["name"], it["resources"]["limits"]["memory"]) for it in containers_of(restore["spec"]["jobTemplate"])]
+    expected = [("gossip-sidecar", "68Mi"), ("choose", "128Mi"), ("restore", "32Mi"), ("export", "128Mi"), ("keep", "128Mi")]
+    same("the restore's steps keep their order, and fit a small quota", limits, expected)
 
 
 def test_the_manifests_are_complete_without_kustomize():
-    claim, cronjob, reader = [
-        it for name in ["backup.yaml", "reader.yaml"] for it in objects_in((FOLDER / name).read_text().replace("GROUP", "my-shop"))
-    ]
-    same("a copy with the group's name is what the component renders", (claim, cronjob), backup_in(kustomize(layer([shop()], INSTALL))))
+    copy = tuple(objects_in((FOLDER / "backup.yaml").read_text().replace("GROUP", "my-shop")))
+    same("a copy with the group's name is what the component renders", copy, backup_in(kustomize(layer([shop()], INSTALL))))
 
-    for document in [claim, cronjob, reader]:
+    for document in copy:
         kubernetes_validate.validate(document, OLDEST_KUBERNETES, strict=True)
 
-    [keep] = pod_of(cronjob["spec"]["jobTemplate"])["spec"]["containers"]
-    same("the reader needs no further image", reader["spec"]["containers"][0]["image"], keep["image"])
-    check(f"`{keep['image']}`" in (ROOT / "docs/OPERATIONS.md").read_text(), "and the manual names that image", keep["image"])
+    check(f"`{SHELL_IMAGE}`" in (ROOT / "docs/OPERATIONS.md").read_text(), "the manual names the script's image")
 
+    claim, cronjob, restore = copy
+    same("Argo CD ignores the restore's suspension", restore["metadata"]["annotations"], {"argocd.argoproj.io/ignore-healthcheck": "true"})
     same("scheduled runs never overlap", cronjob["spec"]["concurrencyPolicy"], "Forbid")
     keepers = {"argocd.argoproj.io/sync-options": "Prune=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
     same("no tool prunes the claim", claim["metadata"]["annotations"], keepers | {"helm.sh/resource-policy": "keep"})
-    same("neither Flux nor the kubelet changes the script", re.findall(r"\$\{|\$\$|\$\(\w+\)", keep["command"][-1]), [])
+
+    # The kubelet expands only the names of variables, which are in upper case.
+    [keep] = pod_of(cronjob["spec"]["jobTemplate"])["spec"]["containers"]
+    same("neither Flux nor the kubelet changes the script", re.findall(r"\$\{|\$\$|\$\([A-Z_]+\)", keep["command"][-1]), [])
 
 
 with suite("backup"):

@@ -16,6 +16,7 @@ from pathlib import Path
 import yaml
 from gone_paths import add_stand_ins
 from harness import HANG_LIMIT_SECS
+from harness.manifests import objects_in
 from harness.report import check
 from sidecar import FILES, NET, Sidecar, comes_true, compare, finish, run
 
@@ -58,7 +59,6 @@ PATHS = [
     "plain.yaml",
     "job.yaml",
     "backup/backup.yaml",
-    "backup/reader.yaml",
     "snapshots/node/volume/volume.yaml",
     "encryption/job.yaml",
     "injection/group.yaml",
@@ -120,7 +120,7 @@ def load(tree):
         texts[path] = (deploy / path).read_text()
     texts["k8s-deploy.yaml"] = (tree / "k8s-deploy.yaml").read_text()
     return {
-        path: {f"{it['kind']} {it['metadata']['name']}": it for it in yaml.safe_load_all(text) if it}
+        path: {f"{it['kind']} {it['metadata']['name']}": it for it in objects_in(text)}
         for path, text in texts.items()
     }
 

@@ -216,13 +216,19 @@ def check_change_log(folder, log_format):
         check_values(f"{log_format} log: rewind.sh finds the old values", node, VALUES)
 
 
-def back_up(node, folder):
+def back_up(node, folder, keep="14"):
     """One run of deploy/backup: the export, and the script that names the file and removes old ones."""
-    script = re.search(r"^ *- \|\n(.*?)^ *volumeMounts:", (ROOT / "deploy/backup/backup.yaml").read_text(), re.DOTALL | re.MULTILINE)[1]
-    settings = {"PATH": os.environ["PATH"], "POD": "pod", "KEEP": "14", "UPLOAD": ""}
+    [(_, script)] = re.findall(r"^( *)- \|\n((?:\1 .*\n|\n)+)", (ROOT / "deploy/backup/backup.yaml").read_text(), re.MULTILINE)
+    script = textwrap.dedent(script).replace("/var/tmp", str(FILES)).replace("127.0.0.1:4747", f"{node.ip}:8081")
+    settings = {"PATH": os.environ["PATH"], "POD": "pod", "KEEP": keep, "UPLOAD": ""}
 
-    command(node, "export", "--no-defaults", "--output", folder / ".new-pod")
-    subprocess.run(["sh", "-ec", textwrap.dedent(script)], cwd=folder, env=settings, check=True, stdout=subprocess.DEVNULL)
+    command(node, "export", "--no-defaults", "--output", FILES / "exported")
+    subprocess.run(["sh", "-ec", script, "keep"], cwd=folder, env=settings, check=True, stdout=subprocess.DEVNULL)
+    (FILES / "exported").unlink()
+
+
+def serials_in(folder):
+    return sorted(int(it.name.partition("_")[0]) for it in folder.iterdir())
 
 
 def write_backups(folder):
@@ -237,15 +243,17 @@ def check_backups(folder):
 
     for file, values in zip(stored, [VALUES, VALUES | CHANGES], strict=True):
         with ready_node() as node:
-            command(node, "import", file)
+            command(node, "restore", file)
             check_values(f"backups: {file.name} is restored whole", node, dict.fromkeys(CHANGES) | values)
 
     with ready_node() as node:
         apply(node, VALUES)
         back_up(node, folder)
+        compare("backups: the next run continues the numbers", [1, 2, 3], serials_in(folder))
+        compare("backups: and keeps the stored files", stored, {file: file.read_bytes() for file in folder.iterdir()})
 
-    compare("backups: the next run continues the numbers", [1, 2, 3], sorted(int(it.name.partition("_")[0]) for it in folder.iterdir()))
-    compare("backups: and keeps the stored files", stored, {file: file.read_bytes() for file in folder.iterdir()})
+        back_up(node, folder, keep="1")
+        compare("backups: the last stored file is held, since this is another map", [2, 4], serials_in(folder))
 
 
 # The folder in a sample, the first release that has it, its two functions, and their further arguments.

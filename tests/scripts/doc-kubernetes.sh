@@ -25,7 +25,7 @@ kubectl() {
     while [ $# -gt 0 ] && [ "$1" != -- ]; do
         case "$previous $1" in
         '-l job-name='*) ;;
-        *=cronjob/*) rendered "name: ${1#*/}" ;;
+        *' --from=cronjob/'*) rendered "name: ${1#*/}" ;;
         '-l '*) rendered "${1/=/: }" ;;
         '-c '* | *' deployment/'*) rendered "name: ${1#*/}" ;;
         'generic '* | 'secret '*-*) rendered "secretName: $1" ;;
@@ -38,15 +38,16 @@ kubectl() {
     'exec '*' --context offline '*) command kubectl "${arguments[@]}" ;;
     'exec '*' -- /gossip-sidecar check --service '*) rendered "name: $5" && "$binary" check --service "$net.1:8081" ;;
     'exec '*' -- /gossip-sidecar '*) CLIENT_BIND=$net.1 CLIENT_PORT=8081 "$binary" "${@:3}" ;;
-    # tests/docs/backup.sh runs the reader's commands. Here it only has to give the next command its input.
-    'exec my-shop-backup-reader '*) "$binary" export --server "$net.1:8081" ;;
     'exec '*) false ;;
     'create secret '*) command kubectl "${arguments[@]}" --dry-run=client -o yaml | tee secret.yaml ;;
     'get secret '*) command kubectl label --local -f secret.yaml read=yes "${arguments[@]:3}" ;;
     'kustomize '*) cat "$scratch/rendered.yaml" ;;
     'get pods '*) echo deployment/my-shop ;;
     'config get-contexts '*) command kubectl "${arguments[@]}" ;;
-    'apply -f -' | 'replace --force -f -') grep -c '^kind: ' ;;
+    # tests/cluster runs the Jobs. Here the command only has to give the next one its input.
+    'create job '*' --dry-run=client '*) cat "$root/deploy/job.yaml" ;;
+    'set env --local '*) command kubectl "${arguments[@]}" ;;
+    'apply -f -' | 'create -f -') grep -c '^kind: ' ;;
     esac
 }
 
@@ -118,9 +119,10 @@ check $? "the results are valid"
 # The commands of a blue-green change name the Deployment that its overlay renders.
 grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.yaml"
 
-# The commands for backups name what that component adds, and read a file of the clone.
-echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/backup]' | render | grep backup >>"$scratch/rendered.yaml"
+# The commands for backups name what that component adds, and read a file of the clone and an earlier export.
+echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/backup]' | render | grep -E 'backup|restore|guest-of' >>"$scratch/rendered.yaml"
 ln -s ../gossip-sidecar .
+echo '{"key":"exported","value":"earlier"}' >map.ndjson
 
 # The README also names the Deployment and the Secret of k8s-deploy.yaml.
 grep -E '^  name: |secretName: ' "$root/k8s-deploy.yaml" >>"$scratch/rendered.yaml"

@@ -1,4 +1,4 @@
-# Internal: gives the CronJob and its claim the group's names, image and key.
+# Internal: gives the CronJobs and their claim the group's names, image and key.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:
@@ -14,11 +14,12 @@ replacements:
   - source: {kind: MainWorkload, fieldPath: "spec.template.spec.initContainers.[name=gossip-sidecar].image"}
     targets:
       - select: *cronjob
-        fieldPaths: [spec.jobTemplate.spec.template.spec.initContainers.*.image]
+        # The name is a regular expression.
+        fieldPaths: ["spec.jobTemplate.spec.template.spec.initContainers.[name=gossip-sidecar|export|restore].image"]
   - source: {kind: MainWorkload, fieldPath: "spec.template.spec.initContainers.[name=gossip-sidecar].imagePullPolicy"}
     targets:
       - select: *cronjob
-        fieldPaths: [spec.jobTemplate.spec.template.spec.initContainers.*.imagePullPolicy]
+        fieldPaths: ["spec.jobTemplate.spec.template.spec.initContainers.[name=gossip-sidecar|export|restore].imagePullPolicy"]
   - source: {kind: MainWorkload, fieldPath: "spec.template.spec.initContainers.[name=gossip-sidecar].env.[name=PEER_PORT]"}
     targets:
       - select: *cronjob
@@ -41,16 +42,16 @@ replacements:
         fieldPaths: ["spec.jobTemplate.spec.template.spec.volumes.[name=backup].persistentVolumeClaim.claimName"]
         # Replaces the part before the first hyphen.
         options: {delimiter: "-", index: 0}
-      - select: &both {labelSelector: gossip-sidecar/backup-of=GROUP}
+      - select: &all {labelSelector: gossip-sidecar/backup-of=GROUP}
         fieldPaths: [metadata.name]
         options: {delimiter: "-", index: 0}
       # This annotation marks the objects for ../kustomization.yaml. The transformers in ../../internal/namespace remove it.
-      - select: *both
+      - select: *all
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
       - select: {kind: GroupWorkload}
         fieldPaths: [metadata.annotations.gossip-sidecar/place]
         options: {create: true}
       # The label comes last, since the rules above select by it.
-      - select: *both
+      - select: *all
         fieldPaths: [metadata.labels.gossip-sidecar/backup-of]

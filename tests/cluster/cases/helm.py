@@ -165,7 +165,7 @@ def a_backup_beside_a_release(group):
     write_keys(group, {"a": "1", "b": "2"})
 
     group.shell(block("docs/HELM.md", "backup.yaml"))
-    back_up(group, 2)
+    group.check(back_up(group) == 2, "a backup has both keys")
 
 
 @case("helm-snapshots", dns_cache=True)
