@@ -136,7 +136,7 @@ fn the_nearest_peer_of_a_level_is_its_forwarder_so_that_all_share_the_work() {
 }
 
 #[test]
-fn a_small_cluster_keeps_all_connections_and_a_large_one_enough_for_the_forwarders() {
-    let kept = [0, 1, 2, 11, 16, 17, 48, 49, 255, 1_000, 10_000].map(connections_to_keep);
-    assert_eq!(kept, [0, 1, 2, 11, 16, 17, 48, 16, 16, 18, 26]);
+fn a_node_keeps_a_connection_to_each_of_up_to_64_peers() {
+    let kept = [0, 1, 2, 11, 16, 17, 64, 65, 255, 1_000, 10_000].map(connections_to_keep);
+    assert_eq!(kept, [0, 1, 2, 11, 16, 17, 64, 64, 64, 64, 64]);
 }

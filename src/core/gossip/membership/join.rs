@@ -1,9 +1,11 @@
 //! The *join*: before a new pod serves, it makes sure that its peers push their writes to it, and
 //! that `replicas=ready` waits for it. DNS cannot do that, since a cache hides the pod for a while.
-//! Readiness waits for the join for a second at most.
+//!
+//! Readiness waits for the pods that are known to be there, however distant they are. It waits only
+//! a second more for the other addresses, since DNS may list any number of dead ones.
 //!
 //! Once the pod has the map, it runs two exchanges with each member, and with each pod that those
-//! members name:
+//! members name. It calls them all at once.
 //!
 //! 1. The first tells the peer that the pod is there, and has the map. But the peer records that
 //!    only after the exchange, and may confirm a write without the pod until then.
@@ -16,7 +18,8 @@
 //!
 //! The join has these known limits:
 //!
-//! - A join that takes more than a second goes on while the pod serves.
+//! - A join that readiness no longer waits for goes on while the pod serves: after ten seconds, or
+//!   if only addresses are left that no peer has named.
 //! - If the first call between two pods is lost, their writes can skip each other until the next
 //!   call, a second or two later.
 //! - A write whose pod stops, or is cut off, in the middle of a join can reach the new pod only
@@ -69,6 +72,14 @@ impl Join {
         let seems_gone =
             if member.join.is_named() { member.is_suspect() } else { member.seems_gone() };
         self.is_calling() && member.join.exchanges() < EXCHANGES_WITH_EACH && !seems_gone
+    }
+
+    /// Whether the join awaits this member, a pod is known to be there, and calls to it make
+    /// progress.
+    pub fn expects_answer_of(self, member: &Member) -> bool {
+        let is_there =
+            member.is_alive() || member.join.is_named() || member.join.joined_ms().is_some();
+        self.awaits(member) && is_there && !member.plan.was_futile()
     }
 
     /// Whether a successful call to this member counts toward the join: it must have begun during

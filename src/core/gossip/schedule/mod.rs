@@ -6,11 +6,13 @@
 mod events;
 mod calls;
 mod rounds;
+mod member_poll;
 mod scheduler;
 
 pub use calls::{MAX_OPENED, TokenBucket};
 pub use events::{Event, Outcome};
-pub use scheduler::{Action, Scheduler, SyncDemand};
+pub use member_poll::SyncDemand;
+pub use scheduler::{Action, Scheduler};
 
 pub(super) use calls::MIN_TIMEOUT_MS;
 pub(super) use scheduler::schedule_push_fallbacks;

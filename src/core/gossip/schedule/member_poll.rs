@@ -1,0 +1,120 @@
+//! The calls to all members that a start, a write, a drain or a rejoin waits for.
+//!
+//! Each member is asked once for what the waiters need. For as long as the wait lasts, all members
+//! are then asked again and again. That repeats calls which have not helped, and notices members
+//! that have died since they answered.
+
+use super::calls::OpenCalls;
+use crate::core::gossip::membership::{Awaited, Member, Members, SyncPoint};
+
+/// How often all members are asked again.
+const ASK_AGAIN_MS: u64 = 200;
+
+/// While writes wait, that interval is at least this long for each member that answers. So a write
+/// that waits in vain costs a large group no more processor time than a small one.
+const ASK_AGAIN_MS_PER_MEMBER: u64 = 8;
+
+/// How urgently the node needs an exchange with every member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum SyncDemand {
+    #[default]
+    None,
+    /// The node is starting, or a write waits for replicas.
+    Normal,
+    /// The node is draining or is rejoining, and cannot wait for a back-off to end.
+    LastChance,
+}
+
+#[derive(Default)]
+pub(super) struct MemberPoll {
+    pub demand: SyncDemand,
+    /// What the waiters need. Its sync point never goes back.
+    pub awaited: Awaited,
+    /// The first call since the demand changed, or since the members changed.
+    first_call: u64,
+    /// The first call since all members were last asked again.
+    first_repeated_call: u64,
+    again_at_ms: u64,
+}
+
+impl MemberPoll {
+    /// Records the demand, and what it is for. Returns whether all members are asked anew.
+    pub fn set_demand(
+        &mut self,
+        demand: SyncDemand,
+        awaited: Awaited,
+        members: &Members,
+        calls: &OpenCalls,
+        now_ms: u64,
+    ) -> bool {
+        let next_call = members.next_call();
+        debug_assert!(awaited.sync_point.call <= next_call, "the next call satisfies any waiter");
+
+        let is_further_write = awaited.sync_point.revision > self.awaited.sync_point.revision;
+        let sync_point = self.awaited.sync_point.join(awaited.sync_point);
+        self.awaited = Awaited { sync_point, ..awaited };
+
+        // To ask again while the members are being asked anyway would only keep their connections
+        // busy when the next write comes.
+        if demand == SyncDemand::Normal && (is_further_write || calls.expect_awaited_answer()) {
+            self.again_at_ms = now_ms + self.interval_ms(members);
+        }
+
+        if demand != self.demand {
+            self.demand = demand;
+            self.start_over(next_call);
+        }
+        if demand == SyncDemand::None || now_ms < self.again_at_ms {
+            return false;
+        }
+
+        self.first_repeated_call = next_call;
+        self.again_at_ms = now_ms + self.interval_ms(members);
+        true
+    }
+
+    fn interval_ms(&self, members: &Members) -> u64 {
+        let is_for_writes = self.demand == SyncDemand::Normal && self.awaited.peers > 0;
+        if !is_for_writes {
+            return ASK_AGAIN_MS;
+        }
+
+        let answering = members.all().iter().filter(|member| member.is_alive()).count();
+        ASK_AGAIN_MS.max(answering as u64 * ASK_AGAIN_MS_PER_MEMBER)
+    }
+
+    /// Makes all members equally overdue, whatever they have answered so far.
+    pub fn start_over(&mut self, next_call: u64) {
+        self.first_call = next_call;
+        self.again_at_ms = 0;
+    }
+
+    /// Whether the member has yet to be asked for what the waiters need.
+    pub fn awaits(&self, member: &Member, members: &Members) -> bool {
+        let SyncPoint { call, revision } = self.awaited.sync_point;
+        let asked = member.plan.asked();
+        let is_unasked = asked.call < call.max(self.first_call) || asked.revision < revision;
+
+        // A confirmation counts only if its member has responded after the latest new process did,
+        // since that process may have replaced the member.
+        let is_outdated = member.is_alive() && !members.is_still_there(member);
+        self.demand != SyncDemand::None && (is_unasked || is_outdated)
+    }
+
+    /// Whether the member has yet to be asked, for the first time or again.
+    pub fn wants_call(&self, member: &Member, members: &Members) -> bool {
+        let is_due_again = member.plan.asked().call < self.first_repeated_call;
+        (self.demand != SyncDemand::None && is_due_again) || self.awaits(member, members)
+    }
+
+    /// A member's place in the queue. Those that were called longest ago come first, so everybody
+    /// is called before anybody is called again.
+    pub fn place(&self, asked: SyncPoint) -> u64 {
+        (asked.call + 1).max(self.first_call)
+    }
+
+    /// When all members are asked again.
+    pub fn again_at_ms(&self) -> Option<u64> {
+        (self.demand != SyncDemand::None).then_some(self.again_at_ms)
+    }
+}
