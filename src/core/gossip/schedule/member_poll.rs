@@ -90,21 +90,30 @@ impl MemberPoll {
     }
 
     /// Whether the member has yet to be asked for what the waiters need.
-    pub fn awaits(&self, member: &Member, members: &Members) -> bool {
+    fn is_unasked(&self, member: &Member, members: &Members) -> bool {
         let SyncPoint { call, revision } = self.awaited.sync_point;
         let asked = member.plan.asked();
-        let is_unasked = asked.call < call.max(self.first_call) || asked.revision < revision;
+        let is_behind = asked.call < call.max(self.first_call) || asked.revision < revision;
 
         // A confirmation counts only if its member has responded after the latest new process did,
         // since that process may have replaced the member.
         let is_outdated = member.is_alive() && !members.is_still_there(member);
-        self.demand != SyncDemand::None && (is_unasked || is_outdated)
+        is_behind || is_outdated
     }
 
     /// Whether the member has yet to be asked, for the first time or again.
     pub fn wants_call(&self, member: &Member, members: &Members) -> bool {
         let is_due_again = member.plan.asked().call < self.first_repeated_call;
-        (self.demand != SyncDemand::None && is_due_again) || self.awaits(member, members)
+        self.demand != SyncDemand::None && (is_due_again || self.is_unasked(member, members))
+    }
+
+    /// Whether a call to the member is wanted, and can be expected to bring the wait nearer to its
+    /// end. Other calls only check that nothing has changed.
+    pub fn awaits(&self, member: &Member, members: &Members) -> bool {
+        let may_yet_confirm = member.staying_process().is_some_and(|process| {
+            !process.is_full && process.confirmed_revision < self.awaited.sync_point.revision
+        });
+        self.wants_call(member, members) && (may_yet_confirm || self.is_unasked(member, members))
     }
 
     /// A member's place in the queue. Those that were called longest ago come first, so everybody
