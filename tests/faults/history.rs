@@ -84,6 +84,8 @@ pub enum Kind {
     Put,
     /// A write that is acknowledged once this many other pods have it.
     PutHeld(usize),
+    /// A write that is acknowledged once all ready pods have it.
+    PutReady,
     /// A write with a TTL in milliseconds.
     PutFor(u64),
     /// A write on condition that the key still has the known version.

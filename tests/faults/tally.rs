@@ -42,7 +42,7 @@ impl Tally {
         for operation in history.operations.iter().filter(|operation| operation.is_acknowledged()) {
             let name = match operation.kind {
                 Kind::Put => "PUT",
-                Kind::PutHeld(_) => "PUT replicas",
+                Kind::PutHeld(_) | Kind::PutReady => "PUT replicas",
                 Kind::PutFor(_) => "PUT ttl",
                 Kind::PutIf => "PUT If-Match",
                 Kind::Delete | Kind::DeleteAbsent => "DELETE",

@@ -2,8 +2,8 @@
 # The rules of src/core/gossip that tests/scripts/mutations.sh breaks.
 
 mishap "a reverted process forgets over a restart what was confirmed" src/core/gossip/lifecycle/rejoin.rs '.or(Some(newest))' '.max(Some(newest))'
-waits "a write sits out the timer" schedule/scheduler.rs ' || asked.revision < self.sync_point.revision' ''
-waits "replicas sit out the timer after a newcomer" schedule/scheduler.rs '(is_outdated || self' '(is_outdated && false || self'
+waits "a write sits out the timer" schedule/member_poll.rs ' || asked.revision < revision' ''
+waits "replicas sit out the timer after a newcomer" schedule/member_poll.rs '|| is_outdated' '|| is_outdated && false'
 serving "they hold nobody back" lifecycle/hold.rs 'if are_others_serving(members, now_ms) {' 'if false {'
 serving "silent DNS holds nobody back" lifecycle/hold.rs 'if is_dns_silent(members) {' 'if false {'
 mutation "a refused pod announces a timeout" src/core/gossip/lifecycle/readiness.rs \
@@ -177,22 +177,24 @@ promise "a replica that is gone still counts" src/core/gossip/membership/member/
 promise "a node exits before others have everything, as the swarm sees it" src/core/gossip/drain.rs \
     'ReplicaAcks::of(members, revision).suffice_for_drain()' '(ReplicaAcks::of(members, revision).suffice_for_drain() || elapsed_ms > 0)'
 mutation "a second exchange is opened with a peer" src/core/gossip/schedule/calls.rs \
-    'call.peer == member.address' 'call.peer == member.address && false' \
+    '&& self.open.iter().all(|call| call.peer != member.address)' '' \
     --test core_tests scheduler::
 mutation "a forwarder that does not respond is waited for" src/core/gossip/schedule/calls.rs \
     'now_ms + self.timeout_ms(' 'now_ms + 100 * self.timeout_ms(' --test core_tests scheduler::
 mutation "exchanges that take long leave no room" src/core/gossip/schedule/calls.rs \
-    'additional().min(MAX_SLOW)' 'additional().min(0)' --test core_tests scheduler::
+    'additional.min(MAX_SLOW)' 'additional.min(0)' --test core_tests scheduler::
 mutation "a confirmed write calls two peers at a time" src/core/gossip/membership/confirmations.rs \
     'ReplicaCount::Ready => usize::MAX' 'ReplicaCount::Ready => 2' --test core_tests round_trips::
 mutation "a drain calls two peers at a time" src/core/gossip/membership/confirmations.rs \
     'peers: usize::MAX' 'peers: 2' --test core_tests round_trips::
 mutation "a confirmed write reopens its connections" src/core/push/tree.rs \
-    'MAX_CONNECTED_PEERS: usize = 48' 'MAX_CONNECTED_PEERS: usize = 16' --test core_tests round_trips::
-mutation "overlapping calls take the slots of deliveries" src/core/gossip/schedule/calls.rs \
-    '|| call.purpose == Purpose::Overlap' '' --test core_tests scheduler::waiting
-mutation "overlapping calls keep a failed peer uncalled" src/core/gossip/schedule/scheduler.rs \
-    '(borrows, member.is_suspect(),' '(borrows && false, member.is_suspect(),' --test core_tests scheduler::waiting
+    'MAX_CONNECTED_PEERS: usize = 64' 'MAX_CONNECTED_PEERS: usize = 16' --test core_tests round_trips::
+awaited() { mutation "awaited peers: $1" "src/core/gossip/schedule/$2" "${@:3}" --test core_tests scheduler::waiting; }
+awaited "their calls take the slots of deliveries" calls.rs 'Purpose::Awaited => &mut occupancy.awaited' 'Purpose::Awaited => &mut occupancy.usual'
+awaited "dead addresses take all their slots" calls.rs 'awaited.in_doubt < MAX_AWAITED_IN_DOUBT' 'true'
+awaited "all are asked again at once" member_poll.rs '(may_yet_confirm ||' '(true || may_yet_confirm ||'
+awaited "a large group is asked again as often as a small one" member_poll.rs 'if !is_for_writes {' 'if true {'
+awaited "they are asked again before all have answered" member_poll.rs '|| calls.expect_awaited_answer()' ''
 mutation "a busy peer has failed" src/core/gossip/schedule/scheduler.rs \
     'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
 mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/membership/member/call_plan.rs \

@@ -13,6 +13,7 @@ mod overdue;
 mod conditions;
 mod contents;
 mod readiness;
+mod confirmations;
 mod survival;
 mod excuses;
 
@@ -37,6 +38,7 @@ pub fn check(history: &History, contents: &[Contents]) -> Verdict {
         order::check(history, key, &mut verdict);
         overdue::check(history, key, &mut verdict);
         conditions::check(history, key, &mut verdict);
+        confirmations::check(history, key, &mut verdict);
         contents::check(history, name, key, contents, &mut verdict);
     }
 

@@ -66,4 +66,6 @@ pub enum Broken {
     Wait,
     /// A process lacked a key that all had before it started, and did not respond with 503.
     Early,
+    /// A ready process lacked a write that had been confirmed with `replicas=ready`.
+    Skipped,
 }

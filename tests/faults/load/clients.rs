@@ -176,6 +176,7 @@ fn request(
         Kind::Delete | Kind::DeleteAbsent => ("DELETE", String::new()),
         Kind::Put | Kind::PutIf => ("PUT", String::new()),
         Kind::PutHeld(pods) => ("PUT", format!("?replicas={pods}&wait=1s")),
+        Kind::PutReady => ("PUT", "?replicas=ready".into()),
         Kind::PutFor(ms) => ("PUT", format!("?ttl={ms}ms")),
     };
 

@@ -28,7 +28,7 @@ pub fn all() -> Vec<Scenario> {
     [
         links::SCENARIOS,
         look_ups::SCENARIOS,
-        &[dns_cache::ROLL_OUTS],
+        &[dns_cache::ROLL_OUTS, dns_cache::DISTANT_JOINS],
         shared_volume::SCENARIOS,
         roll_outs::SCENARIOS,
         resources::SCENARIOS,

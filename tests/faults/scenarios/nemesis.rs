@@ -37,8 +37,18 @@ const NAMES: Scenario =
     scenario("episode-names", "one of two names fails, too", episode).with(Setup::TwoNames);
 
 /// In the order in which a history runs them. A short history gets only the first ones.
-pub static EPISODES: [Scenario; 9] =
-    [PLAIN, POWER, SHARED, NAMES, FORGETS, FORGETS, CLOCKS, dns_cache::ROLL_OUTS, PLAIN];
+pub static EPISODES: [Scenario; 10] = [
+    PLAIN,
+    POWER,
+    SHARED,
+    NAMES,
+    FORGETS,
+    FORGETS,
+    CLOCKS,
+    dns_cache::ROLL_OUTS,
+    dns_cache::DISTANT_JOINS,
+    PLAIN,
+];
 
 /// One fault, and its name in the report.
 type Act = (&'static str, fn(&mut Run) -> Result<(), String>);

@@ -1,6 +1,6 @@
 //! One situation at a time: what a join costs, who is waited for, and who is not.
 
-use super::excuses::{LOST_MAP, QUEUED_CALL, SPLIT};
+use super::excuses::{LOST_MAP, SPLIT};
 use super::group::{DEAD_BUT_READY_US, Group, usual_settings};
 use crate::scenarios::serving_pods::CACHE_US;
 use crate::scenarios::{SECOND_US, Tally};
@@ -88,7 +88,7 @@ fn a_join_among_healthy_pods_takes_a_few_round_trips_and_a_few_calls() {
 }
 
 #[test]
-fn a_join_delays_the_probe_by_a_second_at_most_and_only_once() {
+fn pods_that_hang_delay_the_probe_until_their_calls_fail_and_only_once() {
     let mut simulator = behind_stale_dns(usual_settings(0, 2));
     simulator.freeze(1, 4 * SECOND_US);
     simulator.settings.latency_us = 20_000;
@@ -97,12 +97,82 @@ fn a_join_delays_the_probe_by_a_second_at_most_and_only_once() {
     assert!(!simulator.is_serving(pod) && !simulator.may_lack_keys(pod), "only the probe waits");
 
     simulator.freeze(0, 4 * SECOND_US);
-    simulator.run_for(SECOND_US / 2);
-    simulator.join();
-    simulator.run_for(SECOND_US / 2);
+    assert!(start_us(&mut simulator, pod) < 3 * SECOND_US);
 
+    simulator.join();
     let fails_after_us = time_until_us(&mut simulator, |simulator| !simulator.is_serving(pod));
     assert_eq!(fails_after_us, 10 * SECOND_US);
+}
+
+/// A peer names only 48 pods, and a pod calls only 66 at a time.
+#[test]
+fn the_probe_waits_for_the_whole_of_a_distant_join_which_takes_a_few_round_trips() {
+    const ROUND_TRIP_US: u64 = 450_000;
+
+    for (pods, most_round_trips) in [(3, 3), (24, 3), (64, 3), (100, 7)] {
+        let mut simulator = Simulator::new(Settings { nodes: pods, ..Settings::default() });
+        simulator.run_for(2 * SECOND_US);
+        simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..pods as u32)));
+
+        simulator.settings.starts_ready = false;
+        simulator.settings.latency_us = ROUND_TRIP_US / 2;
+        simulator.settings.has_jitter = false;
+        let pod = simulator.join();
+        time_until_us(&mut simulator, |simulator| simulator.nodes[pod].has_map());
+
+        let join_us = start_us(&mut simulator, pod);
+        assert!(simulator.nodes[pod].has_joined(), "{pods} pods");
+        assert!((0..pods).all(|old| simulator.nodes[old].has_member(address_of(pod))));
+        assert!(!simulator.nodes[0].lists(address_of(pod)));
+        assert!(join_us / ROUND_TRIP_US <= most_round_trips, "{pods} pods: {join_us} µs");
+    }
+}
+
+/// A group of three pods, for which DNS lists 500 further addresses.
+fn among_dead_addresses() -> Simulator {
+    let mut simulator = behind_stale_dns(usual_settings(0, 3));
+    for _ in 0..500 {
+        let pod = simulator.join();
+        simulator.kill(pod);
+    }
+    simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..503)));
+    simulator
+}
+
+#[test]
+fn dead_addresses_delay_the_probe_of_a_pod_with_the_map_by_a_second_and_only_once() {
+    let mut simulator = among_dead_addresses();
+    let pod = simulator.join();
+    simulator.run_while(simulator.now_us() + 2 * CACHE_US, |group| !group.nodes[pod].has_map());
+    assert!(simulator.nodes[pod].has_map());
+
+    assert!(start_us(&mut simulator, pod) < SECOND_US + AT_ONCE_US);
+    assert!(!simulator.nodes[pod].has_joined(), "some addresses are still untried");
+    assert!((0..3).all(|old| simulator.nodes[old].has_member(address_of(pod))));
+
+    // The join awaits this pod too.
+    simulator.join();
+    let fails_after_us = time_until_us(&mut simulator, |simulator| !simulator.is_serving(pod));
+    assert_eq!(fails_after_us, 10 * SECOND_US);
+}
+
+#[test]
+fn a_new_pod_fetches_the_map_from_few_peers_even_if_a_write_waits_for_all() {
+    const KEYS: u32 = 10;
+
+    let mut simulator = behind_stale_dns(usual_settings(0, 24));
+    fill(&mut simulator, KEYS);
+    simulator.run_for(10 * SECOND_US);
+    let records = simulator.counters.records;
+
+    let pod = simulator.join();
+    simulator.put(pod, "key", b"value");
+    simulator.await_replicas(pod, "key", All);
+    assert!(start_us(&mut simulator, pod) < AT_ONCE_US);
+
+    // Each old pod gets the new key, perhaps both by a push and in a call.
+    let records = simulator.counters.records - records;
+    assert!(records <= u64::from(3 * KEYS + 3 * 24), "{records} records");
 }
 
 /// Pod 0 has long been cut off from its peers, so it withholds its keys from the new pod. The pods
@@ -216,12 +286,13 @@ fn a_new_pod_that_sees_only_its_reused_address_and_a_dead_pod_is_degraded_until_
     assert_eq!(tally.get(SPLIT.name), Some(&1), "{tally:?}");
 }
 
-/// The manual names this limit. A write waits for the Job until a call to the Job has failed.
-/// Chance decides where that call stands among the calls to the drained pods.
+/// A write waits for the Job until a call to the Job has failed.
 #[test]
-fn a_job_that_cannot_be_called_can_cost_a_504_while_dns_lists_many_drained_pods() {
-    let is_refused = |seed| scale_in_beside_a_job(seed).contains_key(QUEUED_CALL.name);
-    assert!((0..10).any(is_refused));
+fn the_call_to_a_job_that_cannot_be_called_does_not_queue_behind_drained_pods() {
+    for seed in 0..10 {
+        let tally = scale_in_beside_a_job(seed);
+        assert!(tally["confirmed writes"] > 0, "seed {seed}: {tally:?}");
+    }
 }
 
 fn scale_in_beside_a_job(seed: u64) -> Tally {
@@ -499,13 +570,7 @@ fn pods_that_have_drained_or_failed_delay_no_write_and_no_drain() {
 
 #[test]
 fn untried_addresses_leave_room_for_the_calls_to_pods_that_answer() {
-    let mut simulator = behind_stale_dns(usual_settings(0, 3));
-    for _ in 0..500 {
-        let pod = simulator.join();
-        simulator.kill(pod);
-    }
-    simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..503)));
-
+    let mut simulator = among_dead_addresses();
     for _ in 0..50 {
         assert!(write_us(&mut simulator, AtLeast(2)) < CONNECT_TIMEOUT_US / 2);
         simulator.run_for(SECOND_US / 10);

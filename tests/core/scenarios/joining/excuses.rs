@@ -19,7 +19,6 @@ const fn excuse(name: &'static str, cap: u64) -> Excuse {
 }
 
 pub const SKIPS_CUT_OFF: Excuse = excuse("skipped: out of reach, and not listed as ready", 130);
-pub const SKIPS_SLOW_JOIN: Excuse = excuse("skipped: the join took more than a second", 2);
 pub const SKIPS_AFTER_LOSS: Excuse = excuse("skipped: a first call has just been lost", 120);
 pub const DEAD_NODE: Excuse = excuse("504: a node has just died", 150);
 pub const OUT_OF_REACH: Excuse = excuse("504: a ready pod is out of reach", 180);
@@ -27,7 +26,6 @@ pub const FROZEN_DNS: Excuse = excuse("504: DNS is frozen", 300);
 pub const LAST_POD: Excuse = excuse("504: the last pod cannot tell yet if it is cut off", 80);
 pub const WITHHELD: Excuse = excuse("504: a restored pod withholds keys from its first peer", 3);
 pub const UNSEEN_DRAIN: Excuse = excuse("504: DNS lists a pod whose drain no pod has seen", 2);
-pub const QUEUED_CALL: Excuse = excuse("504: a call to a Job queues behind drained pods", 1);
 pub const SLOW_DRAIN: Excuse = excuse("drain: runs out of time beside a silent pod", 35);
 pub const SPLIT: Excuse = excuse("split: each listed pod is dead, or new at an old address", 65);
 pub const LOST_MAP: Excuse = excuse("split: one side's map is lost", 2);

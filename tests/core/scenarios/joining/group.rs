@@ -19,10 +19,6 @@ const LAG_US: u64 = CACHE_US + 5 * SECOND_US;
 /// From a pod's start until a lost first call has been made up for.
 const CALLED_AGAIN_US: u64 = 3 * SECOND_US;
 
-/// How many calls to drained pods take as long as a write may wait: two at a time, each for half a
-/// second.
-const CALLS_THAT_FILL_A_WAIT: usize = 8;
-
 /// The README's install, behind a DNS cache.
 pub fn usual_settings(seed: u64, nodes: usize) -> Settings {
     Settings { nodes, dns_lag_us: SECOND_US, ..settings(seed, true) }
@@ -150,7 +146,9 @@ impl Group {
             let index = stopped.iter().position(has_ended)?;
             Some(stopped.remove(index))
         });
-        self.count("reused addresses", freed.is_some());
+        if self.to_reuse.is_some() {
+            self.count("reused addresses", freed.is_some());
+        }
 
         let Some(pod) = freed else { return self.simulator.join() };
         self.simulator.join_at(pod);
@@ -189,11 +187,6 @@ impl Group {
         let mut unwitnessed = self.terminated_us.iter().filter(|&&us| us < oldest_us);
         settings.dns_servers > 1
             && unwitnessed.any(|us| self.simulator.now_us() < us + listed_for_us)
-    }
-
-    fn may_list_many_drained(&self) -> bool {
-        let is_recent = |&&us: &&u64| self.simulator.now_us() < us + LAG_US + DRAIN_US;
-        self.terminated_us.iter().filter(is_recent).count() >= CALLS_THAT_FILL_A_WAIT
     }
 
     fn end_application(&mut self, pod: usize) {
@@ -399,8 +392,6 @@ impl Group {
             excuses::SKIPS_CUT_OFF
         } else if has_lost_call {
             excuses::SKIPS_AFTER_LOSS
-        } else if self.simulator.may_join_be_overdue(pod) {
-            excuses::SKIPS_SLOW_JOIN
         } else {
             panic!("pod {pod} is ready at {} µs, and lacks {write:?}", self.simulator.now_us());
         };
@@ -445,8 +436,6 @@ impl Group {
             excuses::WITHHELD
         } else if self.may_list_unwitnessed_drain() {
             excuses::UNSEEN_DRAIN
-        } else if is_within(LAG_US, self.unknown_job_us) && self.may_list_many_drained() {
-            excuses::QUEUED_CALL
         } else {
             panic!("{write:?} gets 504 among healthy pods");
         };

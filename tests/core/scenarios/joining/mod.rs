@@ -172,6 +172,37 @@ fn lose_a_pod(group: &mut Group) {
     }
 }
 
+/// Pods join a group whose round trips take up to 0.3 s. The promises are those of
+/// [`changing_group`].
+fn distant_group(seed: u64, tally: &mut Tally) {
+    let mut draw = Rng::with_seed(!seed);
+    let most_pods = if draw.u32(..8) == 0 { 30 } else { 8 };
+    let mut group = Group::new(usual_settings(seed, draw.usize(2..=most_pods)));
+
+    let latency_us = draw.u64(20_000..=100_000);
+    group.simulator.settings.latency_us = latency_us;
+    group.simulator.settings.recording_us = [0, latency_us][draw.usize(..2)];
+    group.serve_for(2 * SECOND_US);
+
+    for _ in 0..3 {
+        group.start_pods(draw.usize(1..=3));
+        group.serve_for(draw.u64(..3 * SECOND_US));
+    }
+    group.finish(tally);
+}
+
+#[test]
+fn every_pod_that_joins_at_a_distance_has_each_confirmed_write() {
+    let tally = swarm("distant groups", seeds(sized(16, 60)), distant_group);
+    assert!(tally["confirmed writes"] > 0 && tally["pods that serve before DNS lists them"] > 0);
+}
+
+#[test]
+#[ignore = "run by ./test.sh swarm"]
+fn a_swarm_of_distant_groups_has_each_confirmed_write_on_every_ready_pod() {
+    swarm_from_env("distant groups", distant_group);
+}
+
 #[test]
 fn every_ready_pod_of_a_changing_group_has_each_confirmed_write() {
     let tally = swarm("changing groups", seeds(sized(80, 240)), changing_group);

@@ -405,6 +405,18 @@ fn a_process_without_a_key_that_all_had_is_early() {
 }
 
 #[test]
+fn a_ready_process_without_a_write_for_all_ready_pods_was_skipped() {
+    let confirmed = || story().start(1).request(0, Kind::PutReady, Some("a"));
+    assert_eq!(confirmed().ready(1).get(1, None).findings(), broken(Broken::Skipped));
+    assert_eq!(confirmed().get(2, None).findings(), broken(Broken::Skipped), "an old process");
+    assert_eq!(confirmed().ready(1).get(1, Some("a")).findings(), GOOD);
+
+    assert_eq!(confirmed().get(1, None).findings(), GOOD, "it was not ready");
+    assert_eq!(confirmed().unknown().ready(1).get(1, None).findings(), GOOD, "504");
+    assert_eq!(confirmed().get(2, None).together().findings(), GOOD, "not confirmed yet");
+}
+
+#[test]
 fn a_power_cut_may_lose_only_what_was_not_saved_yet() {
     const SAVED_AFTER: u64 = 3_000_000;
     let cut_after = |us, has_snapshots: bool| {
