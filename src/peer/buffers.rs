@@ -3,7 +3,9 @@
 //!
 //! By default, the kernel grows each buffer to megabytes. So each connection gets the fixed size
 //! that the memory budget allows. The size is set before the TCP handshake announces the receive
-//! window, because TCP cannot shrink a window, and drops the data that no longer fits.
+//! window, because TCP cannot shrink a window, and drops the data that no longer fits. In a large
+//! group the size is smaller. The send buffer is then smaller only during a transfer, since all
+//! other turns are short anyway.
 //!
 //! Two kinds of buffer may be larger, since they may have to carry a whole map over a link with
 //! high latency. A node that has much to send uses a large (*wide*) send buffer, if one is free.
@@ -16,19 +18,29 @@ use crate::sys::socket_buffers::{fix_receive_buffer, fix_send_buffer};
 use crate::sys::sync::Permit;
 use socket2::Socket;
 use std::net::{TcpListener, TcpStream};
+use std::os::fd::AsFd;
 
 /// For a connection whose receive buffer may shrink. A sender stalls if its segments are larger
 /// than our window, as they would be on loopback.
 const MAX_SEGMENT_BYTES: u32 = 4 * 1024;
 
 pub struct KernelBuffers {
-    /// The size of each buffer, and the part of that which memory beyond the budget pays for.
+    direction: Direction,
+    /// What a turn may fill, in either buffer.
     bytes: usize,
-    extra_bytes: usize,
+    /// The size of the send buffer between transfers.
+    usual_send_bytes: usize,
     receive: Receive,
-    /// Whether the send buffer's size has been set, so that the kernel no longer grows it.
-    is_send_fixed: bool,
+    /// The size that has been set for the send buffer, after which the kernel no longer grows it.
+    send_bytes: Option<usize>,
     wide_send: Option<Permit>,
+}
+
+/// Who has opened the connection.
+#[derive(Clone, Copy)]
+enum Direction {
+    Incoming,
+    Outgoing,
 }
 
 enum Receive {
@@ -42,27 +54,33 @@ enum Receive {
 
 /// Sets the receive buffer that the next connections inherit.
 pub fn prepare_listener(memory: &Memory, listener: &TcpListener) {
-    if let Some(buffers) = KernelBuffers::new(memory, INCOMING_BUFFER_BYTES) {
+    if let Some(buffers) = KernelBuffers::new(memory, Direction::Incoming) {
         fix_receive_buffer(listener, buffers.bytes);
     }
 }
 
 impl KernelBuffers {
     /// `None` if buffers cost the container nothing.
-    fn new(memory: &Memory, least_bytes: usize) -> Option<Self> {
-        let extra_bytes = memory.peers.extra_buffer_bytes();
+    fn new(memory: &Memory, direction: Direction) -> Option<Self> {
+        let limits = memory.peers.limits();
+        let (bytes, usual_send_bytes) = match direction {
+            Direction::Incoming => (limits.incoming_buffer_bytes, INCOMING_BUFFER_BYTES),
+            Direction::Outgoing => (limits.outgoing_buffer_bytes, OUTGOING_BUFFER_BYTES),
+        };
+
         memory.is_charged_for_tcp().then_some(Self {
-            bytes: least_bytes + extra_bytes,
-            extra_bytes,
+            direction,
+            bytes: bytes + limits.extra_buffer_bytes,
+            usual_send_bytes: usual_send_bytes + limits.extra_buffer_bytes,
             receive: Receive::Fixed,
-            is_send_fixed: false,
+            send_bytes: None,
             wide_send: None,
         })
     }
 
     /// The send buffer stays as it is until a long turn, since this side sends no pushes.
     pub fn of_accepted(memory: &Memory, tcp: &TcpStream) -> Option<Self> {
-        let buffers = Self::new(memory, INCOMING_BUFFER_BYTES)?;
+        let buffers = Self::new(memory, Direction::Incoming)?;
 
         // The limit may have changed since the listener was prepared.
         fix_receive_buffer(tcp, buffers.bytes);
@@ -70,9 +88,8 @@ impl KernelBuffers {
     }
 
     pub fn before_connecting(node: &Node, socket: &Socket) -> Option<Self> {
-        let mut buffers = Self::new(&node.memory, OUTGOING_BUFFER_BYTES)?;
-        buffers.is_send_fixed = true;
-        fix_send_buffer(socket, buffers.bytes);
+        let mut buffers = Self::new(&node.memory, Direction::Outgoing)?;
+        buffers.set_send_buffer(socket, buffers.usual_send_bytes);
 
         if node.may_lack_keys() && node.store().root().count == 0 {
             buffers.receive = Receive::Undecided;
@@ -99,7 +116,7 @@ impl KernelBuffers {
         };
     }
 
-    /// Call this before each write, with the bytes that will then be on their way.
+    /// Call this before each write of a transfer, with the bytes that will then be on their way.
     pub fn make_room_to_send(&mut self, memory: &Memory, tcp: &TcpStream, bytes: u64) {
         if bytes <= self.bytes as u64 || self.wide_send.is_some() {
             return;
@@ -108,24 +125,29 @@ impl KernelBuffers {
         self.wide_send = memory.peers.take_wide_buffer();
         let wide_bytes = self.wide_send.as_ref().map_or(0, Permit::count);
 
-        let must_be_set =
-            if self.is_send_fixed { wide_bytes > 0 } else { wide_bytes < UNBOUNDED_BUFFER_BYTES };
-        if must_be_set {
-            self.is_send_fixed = true;
-            fix_send_buffer(tcp, self.bytes + wide_bytes);
+        if self.send_bytes.is_some() || wide_bytes < UNBOUNDED_BUFFER_BYTES {
+            self.set_send_buffer(tcp, self.bytes + wide_bytes);
         }
     }
 
     pub fn end_exchange(&mut self, tcp: &TcpStream) {
-        if self.wide_send.take().is_some() && self.is_send_fixed {
-            fix_send_buffer(tcp, self.bytes);
+        self.wide_send = None;
+        if self.send_bytes.is_some() {
+            self.set_send_buffer(tcp, self.usual_send_bytes);
         }
     }
 
-    /// Whether the buffers are still paid for. The limit may have been lowered, or the map may have
-    /// taken the memory that paid for a first fetch.
+    fn set_send_buffer(&mut self, socket: &impl AsFd, bytes: usize) {
+        if self.send_bytes.replace(bytes) != Some(bytes) {
+            fix_send_buffer(socket, bytes);
+        }
+    }
+
+    /// Whether the buffers are still paid for. The limit may have been lowered, the group may have
+    /// grown, or the map may have taken the memory that paid for a first fetch.
     pub fn are_in_budget(&self, node: &Node) -> bool {
-        self.extra_bytes <= node.memory.peers.extra_buffer_bytes()
+        let allowed = Self::new(&node.memory, self.direction);
+        allowed.is_none_or(|allowed| self.bytes <= allowed.bytes)
             && (matches!(self.receive, Receive::Fixed) || node.may_lack_keys())
     }
 }

@@ -22,7 +22,7 @@ use std::time::{Duration, Instant};
 pub const MAX_UNADMITTED: usize = 32;
 
 /// Descriptors that clients never get. They are for peers, probes, DNS look-ups and files.
-const RESERVED_DESCRIPTORS: usize = 160;
+const RESERVED_DESCRIPTORS: usize = 224;
 
 /// The last sixteenth of the limit counts as near it: see [`Connections::is_near_limit`].
 const NEAR_LIMIT_DIVISOR: usize = 16;
