@@ -6,16 +6,15 @@
 use super::connections::Fate;
 use super::session::Side;
 use super::{Simulator, node_at};
+use gossip_sidecar::internals::node::{MAX_INCOMING, MAX_OUTGOING_TRANSFERS};
 use std::net::SocketAddr;
-
-/// The most connections that a node has accepted at a time, idle or not.
-const MAX_ACCEPTED: usize = 64;
 
 /// A longer turn makes its exchange a transfer.
 const MAX_SHORT_TURN_BYTES: usize = 16 * 1024;
 
-/// The threads for transfers that a node has for each [`Side`], with the least memory.
-const TRANSFER_THREADS: usize = 6;
+/// The threads for transfers on each [`Side`]. With the least memory, a node has no more for the
+/// exchanges that it answers than for its own calls.
+const TRANSFER_THREADS: usize = MAX_OUTGOING_TRANSFERS;
 
 /// How long each [`Side`] waits for such a thread before the exchange ends as busy.
 const THREAD_WAITS_US: [u64; 2] = [3_000_000, 150_000];
@@ -51,19 +50,19 @@ impl Simulator {
     /// been idle for longest. Returns whether there is room.
     pub(super) fn make_room_to_answer(&mut self, node: usize) -> bool {
         let answering = self.nodes[node].answering;
-        if answering + self.nodes[node].accepted.len() < MAX_ACCEPTED {
+        if answering + self.nodes[node].accepted.len() < MAX_INCOMING {
             return true;
         }
 
         let mut accepted = std::mem::take(&mut self.nodes[node].accepted);
         accepted.retain(|&connection| self.idle_since_us(connection).is_some());
-        if answering + accepted.len() >= MAX_ACCEPTED {
+        if answering + accepted.len() >= MAX_INCOMING {
             let oldest = accepted.iter().min_by_key(|&&connection| self.idle_since_us(connection));
             oldest.into_iter().for_each(|&connection| self.evict(connection));
         }
 
         self.nodes[node].accepted = accepted;
-        answering < MAX_ACCEPTED
+        answering < MAX_INCOMING
     }
 
     /// `None` if the connection is closed, or in use.

@@ -5,7 +5,7 @@
 //! a second more for the other addresses, since DNS may list any number of dead ones.
 //!
 //! Once the pod has the map, it runs two exchanges with each member, and with each pod that those
-//! members name. It calls them all at once.
+//! members name. It calls them all at once. Of the two exchanges:
 //!
 //! 1. The first tells the peer that the pod is there, and has the map. But the peer records that
 //!    only after the exchange, and may confirm a write without the pod until then.
@@ -27,8 +27,7 @@
 //! - A peer names 48 pods, and remembers 64 new ones. In a larger group, or with a larger surge,
 //!   two new pods may not meet before DNS lists them.
 //! - A new pod that is killed delays writes by one failed call, and one that cannot be called, as
-//!   behind NAT, by three. While DNS lists many pods that have drained, such a call can queue
-//!   behind the calls to those pods, and the write gets 504.
+//!   behind NAT, by three.
 //! - Pods that have booted beside a dead pod withhold their keys from their first new peer for up
 //!   to 5 s. Their writes can get 504 meanwhile.
 //! - After a quick rollout, a second DNS server may list a pod whose drain no running pod has seen.

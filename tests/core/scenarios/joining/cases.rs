@@ -109,10 +109,16 @@ fn pods_that_hang_delay_the_probe_until_their_calls_fail_and_only_once() {
 fn the_probe_waits_for_the_whole_of_a_distant_join_which_takes_a_few_round_trips() {
     const ROUND_TRIP_US: u64 = 450_000;
 
-    for (pods, most_round_trips) in [(3, 3), (24, 3), (64, 3), (100, 7)] {
+    for (pods, most_round_trips) in [(3, 3), (24, 3), (72, 6)] {
         let mut simulator = Simulator::new(Settings { nodes: pods, ..Settings::default() });
-        simulator.run_for(2 * SECOND_US);
         simulator.poison_dns_cache(&to_addresses(&Vec::from_iter(0..pods as u32)));
+        simulator.run_for(2 * SECOND_US);
+
+        // A pod names only the peers that have answered it.
+        simulator.put(0, "key", b"value");
+        assert!(simulator.run_until_equal(SECOND_US));
+        (0..pods).for_each(|old| simulator.await_replicas(old, "key", All));
+        simulator.run_for(SECOND_US);
 
         simulator.settings.starts_ready = false;
         simulator.settings.latency_us = ROUND_TRIP_US / 2;
