@@ -277,37 +277,30 @@ def test_a_lost_map_can_be_given_up(site):
     same("which does not touch a later loss", site.restore(), [6])
 
 
-def test_a_loss_every_night_does_not_fill_the_volume(site):
-    outcomes = []
+def test_every_lost_map_is_kept_however_many_there_are(site):
     for night in range(10):
         site.lose_map()
         site.put(night=night)
-        outcomes.append(site.try_to_back_up(KEEP="2"))
-
-    same("the first five lost maps are kept beside the newest backups", site.serials(), [1, 2, 3, 4, 5, 9, 10])
-    same("the runs fail from the sixth loss on", [it.has_succeeded for it in outcomes], [True] * 6 + [False] * 4)
-    check_failure("such a run", "restore them, or set GIVE_UP=all", outcomes[-1])
+        site.back_up(KEEP="2")
+    same("the last backup of each map is kept", site.serials(), list(range(1, 11)))
 
     site.back_up(KEEP="2", GIVE_UP="all")
-    same("after that step, the rotation is the usual one", site.serials(), [10, 11])
+    same("once they are given up, the rotation is the usual one", site.serials(), [10, 11])
 
 
-def test_a_map_that_was_out_of_reach_is_not_lost(site):
+def test_a_map_that_returns_does_not_make_up_for_the_one_in_between(site):
     site.put(price=1)
     site.back_up()
     first = site.pod
 
     site.begin_map()
-    site.put(session="bob")
+    site.put(order=42)
     site.back_up()
 
     site.pod = first
-    site.back_up(KEEP="2")
-    log = site.back_up(KEEP="2")
-    same("once the first lineage is back, no backup is held", (site.serials(), "lost" in log), ([3, 4], False))
-
-    site.lose_map()
-    same("and a later loss restores only its last backup", site.restore(), [4])
+    site.back_up(2, KEEP="1")
+    same("only the backup of the map in between is held", site.serials(), [2, 4])
+    same("and a restore brings its keys", (site.restore(), site.map()), ([2], {"order": "42", "price": "1"}))
 
 
 def test_a_restore_fits_the_groups_limits(site):
