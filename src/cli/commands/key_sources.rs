@@ -13,7 +13,7 @@
 use crate::api::decoding::decode_path;
 use crate::core::store::Lineage;
 use crate::text::encoding::percent_encode;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeSet, HashMap};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Source {
@@ -31,7 +31,7 @@ pub struct KeySources {
     lineage: Lineage,
     sidecar: String,
     /// The keys that are not [`Source::Lasting`].
-    exceptions: BTreeMap<String, Source>,
+    exceptions: HashMap<String, Source>,
     /// The lines for the changes since [`KeySources::take_new_lines`].
     new_lines: String,
 }
