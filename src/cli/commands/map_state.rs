@@ -11,7 +11,8 @@ use crate::core::store::{Lineage, Timestamp};
 use crate::sys::clock;
 use std::time::{Duration, Instant};
 
-pub const LACKS_KEYS: &str = "the sidecar may lack keys that other pods have or had, and check in a pod of the group says why";
+pub const LACKS_KEYS: &str = "the sidecar may lack keys that other pods have or had (to see why, run the command check in a \
+     pod of the group)";
 
 pub struct MapState {
     pub may_lack_keys: bool,

@@ -85,7 +85,7 @@ fn the_export_of_a_lost_map_does_not_replace_the_one_from_before() {
 
     let node = Node::alone(&[]);
     node.write("new", "key");
-    assert_fails(&backup.export(&node), 1, &["not replaced", "begun anew", "restore"]);
+    assert_fails(&backup.export(&node), 1, &["not replaced", "older than the map", "restore"]);
     backup.assert_holds_only(&before_the_loss);
 
     assert!(run_client(&node, &["restore", &backup.path], b"").status.success());

@@ -106,7 +106,7 @@ fn a_default_becomes_a_value_only_in_a_group_that_has_no_defaults() {
 
     let without_defaults = Node::alone(&[]);
     let said = stderr(&run_client(&without_defaults, &["import"], exported.as_bytes()));
-    assert!(said.contains("imported 3 keys; 3 keys had only a default"), "{said}");
+    assert!(said.contains("imported 3 keys; 3 keys turned from a default"), "{said}");
     assert_eq!(without_defaults.read("edited"), "1");
 }
 

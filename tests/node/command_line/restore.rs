@@ -31,8 +31,8 @@ fn only_the_keys_that_the_map_lacks_are_written_and_each_other_is_counted() {
     let backup = lasting.map(|key| line(key, "old")).concat()
         + &line_with("session", "old", r#","ttl":"1h""#)
         + &line_with("former-default", "old", r#","default":true"#);
-    let others = "2 keys; kept 1 key that the map has; skipped 2 keys deleted or expired in this \
-                  map; skipped 1 key with a ttl, which --with-ttl restores; skipped 1 key with \
+    let others = "2 keys; kept 1 key that the map has; skipped 2 keys removed from the map \
+                  since; skipped 1 key with a ttl, which --with-ttl restores; skipped 1 key with \
                   only a default";
 
     let bytes_before = node.count("storeBytes");
@@ -74,7 +74,7 @@ fn a_key_that_is_written_or_deleted_while_the_input_is_read_stays_so() {
     node.write("key/0", "new");
     node.request("DELETE", "/map/key/1", b"");
 
-    let counts = "restored 19998 keys; kept 1 key that the map has; skipped 1 key deleted";
+    let counts = "restored 19998 keys; kept 1 key that the map has; skipped 1 key removed";
     assert_notes(&command.wait_with_output().unwrap(), &[counts]);
     assert_eq!([node.read("key/0"), node.read("key/1")], ["new", "(absent)"]);
 }
@@ -82,11 +82,15 @@ fn a_key_that_is_written_or_deleted_while_the_input_is_read_stays_so() {
 #[test]
 fn the_last_line_for_a_key_counts() {
     let node = Node::alone(&[]);
-    let newer = line("key/0", "new") + &line_with("key/1", "new", r#","ttl":"1h""#);
+    let newer = line("key/0", "new")
+        + &line_with("key/1", "new", r#","ttl":"1h""#)
+        + &line_with("key/2", "new", r#","expiresMs":1"#)
+        + &line_with("key/2999", "new", r#","expiresMs":1"#);
 
     let output = restore(&node, &[], &(many_lines(3_000, "old") + &newer));
-    assert_notes(&output, &["restored 2999 keys"]);
-    assert_eq!(["key/0", "key/1", "key/2"].map(|key| node.read(key)), ["new", "(absent)", "old"]);
+    assert_notes(&output, &["restored 2997 keys"]);
+    assert_eq!(["key/0", "key/3"].map(|key| node.read(key)), ["new", "old"]);
+    assert_eq!(["key/1", "key/2", "key/2999"].map(|key| node.get(key)), [None, None, None]);
 }
 
 #[test]

@@ -45,7 +45,7 @@ impl Destination for Overwriter<'_> {
         Ok(())
     }
 
-    fn uncount(&mut self, _key: &str, report: &mut Report) {
+    fn uncount(&mut self, report: &mut Report) {
         report.written = report.written.saturating_sub(1);
     }
 

@@ -18,12 +18,13 @@ pub trait Destination {
     fn take(&mut self, items: &[Item], report: &mut Report) -> CommandResult;
 
     /// A snapshot has another record for a key that was taken, so the key must not count twice.
-    fn uncount(&mut self, key: &str, report: &mut Report);
+    fn uncount(&mut self, _report: &mut Report) {}
 
     /// That record has no value.
-    fn delete(&mut self, _key: &str) -> CommandResult {
-        Ok(())
-    }
+    fn delete(&mut self, key: &str) -> CommandResult;
+
+    /// The input has a line for this key whose time is over, perhaps after others for the same key.
+    fn skip_expired(&mut self, _key: &str) {}
 
     /// Whether an exported default may become an ordinary value if the group has no defaults.
     fn takes_defaults(&self) -> bool {
@@ -93,8 +94,7 @@ impl<'a> BatchWriter<'a> {
         self.report.has_keys = true;
         self.report.has_content |= !item.value.is_empty();
         if item.has_expired() {
-            self.report.expired += 1;
-            return Ok(());
+            return self.skip_expired(&item.key);
         }
 
         if let Some(warning) = self.flag_check.warning(&item.key, &item.value) {
@@ -109,6 +109,16 @@ impl<'a> BatchWriter<'a> {
                 self.batch.push(item);
             }
         }
+        Ok(())
+    }
+
+    fn skip_expired(&mut self, key: &str) -> CommandResult {
+        if self.search(key).is_ok() {
+            self.flush()?;
+        }
+
+        self.destination.skip_expired(key);
+        self.report.expired += 1;
         Ok(())
     }
 
@@ -136,7 +146,7 @@ impl<'a> BatchWriter<'a> {
     pub fn withdraw(&mut self, key: &str) {
         match self.search(key) {
             Ok(index) => self.batch.remove(index),
-            Err(_) => self.destination.uncount(key, &mut self.report),
+            Err(_) => self.destination.uncount(&mut self.report),
         }
     }
 
