@@ -1,6 +1,7 @@
 //! Convergence: a write reaches all nodes.
 
 use crate::support::{Cluster, eventually};
+use gossip_sidecar::internals::node::MAX_OUTGOING_TRANSFERS;
 
 #[test]
 fn an_overwrite_on_another_node_wins() {
@@ -78,4 +79,18 @@ fn keys_that_k8s_gossipcar_confused_are_distinct() {
     cluster.nodes[0].write("BB", "new");
     cluster.wait_for("BB", "new");
     cluster.wait_for("Aa", "value of Aa");
+}
+
+#[test]
+fn a_large_confirmed_write_reaches_more_peers_than_may_be_sent_to_at_a_time() {
+    let peers = 2 * MAX_OUTGOING_TRANSFERS;
+    let cluster = Cluster::start(peers as u32 + 1, &[("SYNC_INTERVAL", "1h")]);
+
+    for bytes in [20_000, 900_000] {
+        let target = format!("/map/{bytes}?replicas={peers}&wait=60s");
+        assert_eq!(cluster.nodes[0].request("PUT", &target, &vec![b'x'; bytes]).status, 201);
+        for node in &cluster.nodes {
+            assert_eq!(node.get(&bytes.to_string()).map(|value| value.len()), Some(bytes));
+        }
+    }
 }
