@@ -192,11 +192,12 @@ mutation "a confirmed write reopens its connections" src/core/push/tree.rs \
 awaited() { mutation "awaited peers: $1" "src/core/gossip/schedule/$2" "${@:3}" --test core_tests scheduler::waiting; }
 awaited "their calls take the slots of deliveries" calls.rs 'Purpose::Awaited => &mut occupancy.awaited' 'Purpose::Awaited => &mut occupancy.usual'
 awaited "dead addresses take all their slots" calls.rs 'awaited.in_doubt < MAX_AWAITED_IN_DOUBT' 'true'
+awaited "an unfinished call is not repeated" scheduler.rs '.max(repeat)' ''
 awaited "all are asked again at once" member_poll.rs '(may_yet_confirm ||' '(true || may_yet_confirm ||'
 awaited "a large group is asked again as often as a small one" member_poll.rs 'if !is_for_writes {' 'if true {'
 awaited "they are asked again before all have answered" member_poll.rs '|| calls.expect_awaited_answer()' ''
-mutation "a busy peer has failed" src/core/gossip/schedule/scheduler.rs \
-    'now_ms + BUSY_BACK_OFF_MS' 'now_ms + 1_000' --test core_tests scheduler::back_off
+mutation "a busy peer has failed" src/core/gossip/membership/member/call_plan.rs \
+    'QUICK_REPEAT_MS: u64 = 20' 'QUICK_REPEAT_MS: u64 = 1_000' --test core_tests scheduler::back_off
 mutation "what a busy peer has left is forgotten until the next round" src/core/gossip/membership/member/call_plan.rs \
     'self.wanted = self.wanted.max(wanted);' '' --test core_tests scheduler::rounds
 mutation "a peer that always has more is asked for ever" src/core/gossip/membership/member/call_plan.rs \

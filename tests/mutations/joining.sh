@@ -6,8 +6,8 @@ joining "the probe waits for DNS instead" gossip/lifecycle/readiness.rs \
     '!members.has_joined() && uptime_ms < self.join_deadline_ms' 'members.discovery.omits_us()'
 joining "the probe does not wait" gossip/lifecycle/readiness.rs 'uptime_ms < self.join_deadline_ms' 'false'
 joining "the probe waits only a second for distant pods" gossip/lifecycle/readiness.rs 'if members.join_expects_answer() {' 'if false {'
-joining "the probe waits for dead addresses" gossip/membership/join.rs '&& is_there ' ''
-joining "a join calls two pods at a time" gossip/schedule/scheduler.rs $'members.join_awaits(member)\n            ||' 'false ||'
+joining "the probe waits for dead addresses" gossip/membership/join.rs '&& is_there' ''
+joining "a join calls two pods at a time" gossip/schedule/scheduler.rs 'members.join_awaits(member) || (needs' 'false || (needs'
 joining "a new pod fetches the map from all peers at once" gossip/gossip_loop.rs 'set_lacks_map(!lifecycle.has_map())' 'set_lacks_map(false)'
 joining "one exchange is enough" gossip/membership/join.rs '< EXCHANGES_WITH_EACH' '< 1'
 joining "pods that peers name are not told" gossip/membership/members.rs 'if self.has_joined() {' 'if true {'
@@ -22,6 +22,8 @@ joining "a new pod that was out of reach is not called again" gossip/membership/
 joining "a join never ends" gossip/membership/join.rs '*self = Self::Over;' ''
 joining "a join gives up on a pod that has withheld its keys" gossip/schedule/scheduler.rs \
     'members.join_awaits(member).then(' '(members.join_awaits(member) && !member.plan.was_futile()).then('
+mutation "a join calls a busy peer fifty times a second" src/core/gossip/membership/member/call_plan.rs \
+    'self.unfinished_calls <= MAX_QUICK_REPEATS' 'true' --test core_tests scheduler::pacing
 mutation "a join calls a hopeless peer ten times a second" src/core/gossip/schedule/scheduler.rs \
     'process.responded_ms + SPARE_AFTER_RETRIES_MS' 'process.responded_ms' --test core_tests scheduler::pacing
 joining "a pod is awaited only once it has answered" gossip/state.rs 'self.members.record_caught_up(caller);' ''

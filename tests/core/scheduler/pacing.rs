@@ -5,6 +5,7 @@ use super::{
     HOUR_MS, KNEW_IT, MOVED_NOTHING, MOVED_SOME, OWN, calls_at, calls_until, gaps_ms, peers,
     sorted, started_pod,
 };
+use gossip_sidecar::internals::core::gossip::Outcome;
 
 #[test]
 fn a_peer_that_always_has_more_is_not_asked_for_ever() {
@@ -24,14 +25,17 @@ fn a_peer_that_always_has_more_is_not_asked_for_ever() {
 }
 
 #[test]
-fn a_join_keeps_calling_a_peer_that_always_has_more_but_only_twice_a_second() {
-    let mut pod = Pod::listing(&[OWN, 1]);
-    pod.members.advance_join();
-    let retries = calls_until(&mut pod, 0, 10_000, |_| MOVED_NOTHING);
-    assert!(retries.len() > 32 && !pod.members.has_joined());
+fn a_join_keeps_calling_a_peer_that_always_has_more_or_is_busy_but_only_twice_a_second() {
+    for outcome in [MOVED_NOTHING, Outcome::Busy] {
+        let mut pod = Pod::listing(&[OWN, 1]);
+        pod.members.advance_join();
+        let retries = calls_until(&mut pod, 0, 10_000, |_| outcome);
+        assert!(retries.len() > 32 && !pod.members.has_joined());
+        assert!(pod.members.join_expects_answer(), "the probe waits after {outcome:?}");
 
-    let calls = calls_until(&mut pod, 10_000, 70_000, |_| MOVED_NOTHING);
-    assert_eq!(gaps_ms(&calls), [500; 119]);
+        let calls = calls_until(&mut pod, 10_000, 70_000, |_| outcome);
+        assert_eq!(gaps_ms(&calls), [500; 119]);
+    }
 }
 
 #[test]

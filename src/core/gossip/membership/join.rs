@@ -73,12 +73,12 @@ impl Join {
         self.is_calling() && member.join.exchanges() < EXCHANGES_WITH_EACH && !seems_gone
     }
 
-    /// Whether the join awaits this member, a pod is known to be there, and calls to it make
-    /// progress.
+    /// Whether the join awaits this member, and a pod is known to be there. A pod that is busy, or
+    /// withholds records, may hold a confirmed write that this node lacks.
     pub fn expects_answer_of(self, member: &Member) -> bool {
-        let is_there =
-            member.is_alive() || member.join.is_named() || member.join.joined_ms().is_some();
-        self.awaits(member) && is_there && !member.plan.was_futile()
+        let has_answered = member.is_alive() || member.plan.has_unfinished_calls();
+        let is_there = has_answered || member.join.is_named() || member.join.joined_ms().is_some();
+        self.awaits(member) && is_there
     }
 
     /// Whether a successful call to this member counts toward the join: it must have begun during

@@ -110,10 +110,17 @@ impl MemberPoll {
     /// Whether a call to the member is wanted, and can be expected to bring the wait nearer to its
     /// end. Other calls only check that nothing has changed.
     pub fn awaits(&self, member: &Member, members: &Members) -> bool {
-        let may_yet_confirm = member.staying_process().is_some_and(|process| {
-            !process.is_full && process.confirmed_revision < self.awaited.sync_point.revision
-        });
+        let may_yet_confirm = member.is_alive() && self.lacks_confirmation_of(member);
         self.wants_call(member, members) && (may_yet_confirm || self.is_unasked(member, members))
+    }
+
+    /// Whether a write or a drain waits, and the member neither has confirmed it nor is unable to.
+    pub fn lacks_confirmation_of(&self, member: &Member) -> bool {
+        let is_pending = member.process().is_none_or(|process| {
+            let is_able = !process.is_full && !process.is_draining;
+            is_able && process.confirmed_revision < self.awaited.sync_point.revision
+        });
+        self.awaited.peers > 0 && is_pending
     }
 
     /// A member's place in the queue. Those that were called longest ago come first, so everybody

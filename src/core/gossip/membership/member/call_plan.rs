@@ -14,6 +14,14 @@ const GIVE_UP_AT_PAUSE_MS: u64 = 4 * MIN_PAUSE_MS;
 /// have more must not keep us busy.
 const MAX_FUTILE_CALLS: u8 = 32;
 
+/// The pause before an *unfinished* call, one that stayed incomplete or found the peer busy, is
+/// repeated for somebody who waits.
+const QUICK_REPEAT_MS: u64 = 20;
+
+/// After this many unfinished calls in a row, the pause is the longer one.
+const MAX_QUICK_REPEATS: u8 = 32;
+const SLOW_REPEAT_MS: u64 = 500;
+
 #[derive(Default)]
 pub struct CallPlan {
     wanted: Option<Priority>,
@@ -21,6 +29,9 @@ pub struct CallPlan {
     back_off: BackOff,
     /// How many incomplete exchanges in a row have moved no record.
     futile_calls: u8,
+    /// How many calls have been unfinished since the last complete one.
+    unfinished_calls: u8,
+    repeat_at_ms: Option<u64>,
 }
 
 /// How soon an exchange is wanted, the least urgent first.
@@ -66,6 +77,7 @@ impl CallPlan {
     pub fn record_begun(&mut self, asked: SyncPoint) -> Option<Priority> {
         debug_assert!(asked.call > self.asked.call, "calls are numbered from 1 as they begin");
         self.asked = asked;
+        self.repeat_at_ms = None;
         self.wanted.take()
     }
 
@@ -81,10 +93,12 @@ impl CallPlan {
 
     pub fn record_complete(&mut self) {
         self.futile_calls = 0;
+        self.unfinished_calls = 0;
     }
 
     /// Wants another call for what the exchange has left out, unless that seems hopeless.
-    pub fn record_incomplete(&mut self, moved_records: bool) {
+    pub fn record_incomplete(&mut self, moved_records: bool, now_ms: u64) {
+        self.record_unfinished(now_ms);
         self.futile_calls = if moved_records { 0 } else { self.futile_calls.saturating_add(1) };
         if self.has_retries_left() {
             self.want(Priority::Spare);
@@ -92,9 +106,18 @@ impl CallPlan {
     }
 
     /// Records that the peer had no room for a call, so the call is still `wanted` as before.
-    pub fn record_busy(&mut self, wanted: Option<Priority>, retry_ms: u64) {
-        self.retry_at(retry_ms);
+    pub fn record_busy(&mut self, wanted: Option<Priority>, now_ms: u64) {
+        self.back_off.until_ms = self.record_unfinished(now_ms);
         self.wanted = self.wanted.max(wanted);
+    }
+
+    /// Returns when the call may be repeated.
+    fn record_unfinished(&mut self, now_ms: u64) -> u64 {
+        self.unfinished_calls = self.unfinished_calls.saturating_add(1);
+
+        let is_quick = self.unfinished_calls <= MAX_QUICK_REPEATS;
+        let pause_ms = if is_quick { QUICK_REPEAT_MS } else { SLOW_REPEAT_MS };
+        *self.repeat_at_ms.insert(now_ms + pause_ms)
     }
 
     /// Records that our calls so far may not have been to the pod that has the address now.
@@ -130,6 +153,16 @@ impl CallPlan {
     /// Whether the last exchange stayed incomplete, and moved no record.
     pub fn was_futile(&self) -> bool {
         self.futile_calls > 0
+    }
+
+    /// Whether a call has been unfinished since the last complete one.
+    pub fn has_unfinished_calls(&self) -> bool {
+        self.unfinished_calls > 0
+    }
+
+    /// If the last call was unfinished, when it is repeated for somebody who waits.
+    pub fn repeat_at_ms(&self) -> Option<u64> {
+        self.repeat_at_ms
     }
 
     /// Whether an exchange that stays incomplete, and moves no record, is still repeated.
