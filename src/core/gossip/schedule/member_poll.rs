@@ -109,7 +109,7 @@ impl MemberPoll {
 
     /// Whether a call to the member is wanted, and can be expected to bring the wait nearer to its
     /// end. Other calls only check that nothing has changed.
-    pub fn awaits(&self, member: &Member, members: &Members) -> bool {
+    pub fn wants_urgent_call(&self, member: &Member, members: &Members) -> bool {
         let may_yet_confirm = member.is_alive() && self.lacks_confirmation_of(member);
         self.wants_call(member, members) && (may_yet_confirm || self.is_unasked(member, members))
     }
