@@ -168,6 +168,13 @@ fn beyond_the_limit_on_transfers_a_long_turn_is_refused_and_a_short_exchange_is_
     wait_until("each holds a thread", || node.threads() >= threads + MAX_TRANSFERS);
 
     assert_eq!(read_until_closed(&begin_record()), b"refuse busy\n");
+
+    // A caller reads the refusal only after its turn, which is longer than the kernel's buffers.
+    let mut sending = begin_record();
+    sending.write_all(&vec![b'v'; 16 << 20]).expect("the connection is not reset");
+    assert_eq!(read_until_closed(&sending), b"refuse busy\n");
+    drop(sending);
+
     assert_gossips(&node, "meanwhile");
     assert_eq!(node.count("nFailedInSyncs"), 0, "the short exchange has waited for a timeout");
 
