@@ -124,8 +124,8 @@ fn connections_that_come_one_by_one_are_spread_over_the_workers() {
 
     let descriptors = std::fs::read_dir(format!("/proc/{}/fdinfo", node.pid())).unwrap();
     let infos = descriptors.filter_map(|entry| std::fs::read_to_string(entry.ok()?.path()).ok());
-    let epoll_sets = infos.map(|info| info.matches("tfd:").count()).filter(|&count| count > 0);
+    let sizes: Vec<usize> = infos.map(|info| info.matches("tfd:").count()).collect();
 
-    let sizes: Vec<usize> = epoll_sets.collect();
-    assert!(sizes.len() == 4 && sizes.iter().all(|&size| size >= 12), "{sizes:?}");
+    // The connections with peers have an epoll set too, which is nearly empty here.
+    assert_eq!(sizes.iter().filter(|&&size| size >= 12).count(), 4, "{sizes:?}");
 }
