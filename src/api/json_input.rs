@@ -152,6 +152,12 @@ impl<'a> Json<'a> {
         names: [&str; N],
     ) -> ([Option<Self>; N], Option<Self>) {
         let mut values = [None; N];
+        let first_other_name = self.find_members(&names, &mut values);
+        (values, first_other_name)
+    }
+
+    /// Not generic, since each number of names would add its own copy to the binary.
+    fn find_members(self, names: &[&str], values: &mut [Option<Self>]) -> Option<Self> {
         let mut first_other_name = None;
         self.visit_children(&mut |name, value| {
             // The elements of an array have no names.
@@ -164,7 +170,7 @@ impl<'a> Json<'a> {
             }
             ControlFlow::Continue(())
         });
-        (values, first_other_name)
+        first_other_name
     }
 
     /// Calls `visit` with the name and value of each member of an object, or with `None` and each
