@@ -26,10 +26,17 @@ FOLDER = ROOT / "deploy/backup"
 _, BACKUP, RESTORE = objects_in((FOLDER / "backup.yaml").read_text())
 GROUP = {"CLIENT_PORT": "4747", "PEER_PORT": "46747", "CLUSTER": "shop", "DRAIN_TIMEOUT": "0s"}
 
-TOOLS = ["awk", "cat", "cp", "cut", "date", "expr", "grep", "head", "ls", "mv", "rm", "sed", "sort", "sync", "touch", "tr", "wc"]
+TOOLS = ["awk", "cat", "cp", "cut", "date", "df", "expr", "grep", "ls", "md5sum", "mv", "rm"]
+TOOLS += ["sed", "sort", "stat", "sync", "tail", "touch", "tr", "uniq", "wc"]
 
-# Fails as on a volume that has room for $ROOM files, and leaves half a file as the real one does.
-CP_ON_A_SMALL_VOLUME = 'cp() { command cp "$@"; [ "$(ls -A | grep -vc settled)" -le "$ROOM" ]; }'
+# The tools as on a volume of $ROOM KiB. Like the real one, a `cp` that fails leaves a file.
+SMALL_VOLUME = """
+free_kib() { echo $((ROOM - $(cat .new-* * 2>/dev/null | wc -c) / 1024)); }
+cp() { command cp "$@"; [ "$(free_kib)" -ge 0 ]; }
+df() { echo "volume $ROOM used $(free_kib)"; }
+"""
+READ_ONLY_VOLUME = "cp() { false; }; touch() { false; }"
+PAGE_OF_100_KIB = "x" * 102_400
 
 Outcome = collections.namedtuple("Outcome", ["has_succeeded", "log"])
 
@@ -49,7 +56,6 @@ class Site:
         self.begin_map()
 
     def begin_map(self, **settings):
-        """The former pod keeps running, out of the Jobs' reach."""
         self.pod = self.stack.enter_context(Sidecar(BINARY, new_ip(), GROUP | settings))
         self.pod.wait_until_ready()
 
@@ -70,6 +76,10 @@ class Site:
 
     def serials(self):
         return [int(it.partition("_")[0]) for it in self.files() if it.endswith("Z.ndjson")]
+
+    def file_of(self, serial):
+        [found] = self.volume.glob(f"{serial:05}_*Z.ndjson")
+        return found
 
     def run_job(self, cronjob, variables, *, functions="", guest=None, order=None):
         """The variables are given to all containers, as by `kubectl set env`. The shell functions stand in for tools."""
@@ -138,6 +148,10 @@ def check_failure(text, words, outcome):
     check(not outcome.has_succeeded and re.search(words, outcome.log), f"{text} fails, and names the next step", outcome)
 
 
+def settings_named_by(outcome):
+    return dict(re.findall(r"(KEEP|GIVE_UP)=(\w+)", outcome.log))
+
+
 def in_new_site(test):
     def with_site():
         with contextlib.ExitStack() as stack:
@@ -185,6 +199,19 @@ def test_no_value_of_keep_loses_a_backup_by_mistake(site):
 
     site.back_up(KEEP="1")
     same("KEEP=1 keeps the new one", site.serials(), [13])
+
+
+def test_leading_zeros_do_not_make_a_number_octal(site):
+    for night in range(1, 13):
+        site.put(night=night)
+        site.back_up(KEEP="010")
+    same("KEEP=010 keeps ten", site.serials(), list(range(3, 13)))
+
+    site.lose_map()
+    site.put(session="bob")
+    log = site.back_up()
+    check(log.endswith("run a backup Job with GIVE_UP=12\n"), "a run names the lost map's number", log)
+    same("a number chooses its backup, with or without zeros", [site.restore(BACKUP=it) for it in ["10", "00012"]], [[10], [12]])
 
 
 # --- losses ---
@@ -288,19 +315,74 @@ def test_every_lost_map_is_kept_however_many_there_are(site):
     same("once they are given up, the rotation is the usual one", site.serials(), [10, 11])
 
 
-def test_a_map_that_returns_does_not_make_up_for_the_one_in_between(site):
+def test_a_map_that_returns_makes_up_for_no_loss(site):
+    snapshot = site.top / "map"
+    site.lose_map(SNAPSHOT_FILE=str(snapshot))
     site.put(price=1)
-    site.back_up()
-    first = site.pod
+    until("the first save", snapshot.exists, site.pod.log)
+    shutil.copy(snapshot, site.top / "old-map")
 
-    site.begin_map()
+    site.put(coupon="valid")
+    site.back_up()
+    first_lineage = site.file_of(1).name.split("_")[1]
+
+    site.lose_map()
     site.put(order=42)
     site.back_up()
 
-    site.pod = first
+    site.lose_map(SNAPSHOT_FILE=str(site.top / "old-map"))
+    site.put(price=2)
     site.back_up(2, KEEP="1")
-    same("only the backup of the map in between is held", site.serials(), [2, 4])
-    same("and a restore brings its keys", (site.restore(), site.map()), ([2], {"order": "42", "price": "1"}))
+    same("an old snapshot brings back the first lineage", site.file_of(4).name.split("_")[1], first_lineage)
+    same("its earlier backup is held, and that of the map in between", site.serials(), [1, 2, 4])
+
+    site.back_up(2, KEEP="1", GIVE_UP="2")
+    same("also once the map in between is given up", site.serials(), [1, 6])
+    same("and a restore brings its keys", (site.restore(), site.map()), ([1], {"coupon": "valid", "price": "2"}))
+
+
+def test_a_sidecar_that_has_restarted_since_the_export_names_no_map(site):
+    site.put(price=1)
+    site.back_up()
+
+    with Sidecar(BINARY, new_ip(), GROUP | {"GUEST": "true", "SERVICE_DNS_NAME": new_ip()}) as restarted:
+        ask_it = f'wget() {{ command wget -S -O /dev/null {restarted.url}/problems; }}'
+        site.check_harmless_failure("a run with such a sidecar", "run the Job again", site.try_to_back_up, functions=ask_it, GIVE_UP="all")
+
+
+def test_a_damaged_backup_is_not_restored_and_the_one_before_is_kept(site):
+    damages = {
+        "cut at a line's end": lambda text: text.splitlines(keepends=True)[0],
+        "cut within a line": lambda text: text[:-5],
+        "emptied": lambda _: "",
+        "changed": lambda text: text.replace("valid", "vapid"),
+    }
+    site.put(price=1, coupon="valid")
+
+    for name, damage in damages.items():
+        site.back_up(2, KEEP="2", GIVE_UP="all")
+        intact, damaged = site.serials()
+        site.file_of(damaged).write_text(damage(site.file_of(damaged).read_text()))
+
+        site.lose_map()
+        site.put(session="bob")
+        site.back_up(KEEP="1")
+        same(f"if the last backup was {name}, the one before is held too", site.serials()[:-1], [intact, damaged])
+
+        site.check_harmless_failure("its restore", "is damaged: set BACKUP", site.try_to_restore)
+        site.restore(BACKUP=str(intact))
+        same("the one before brings the keys", site.map(), {"coupon": "valid", "price": "1", "session": "bob"})
+
+
+def test_a_file_without_a_checksum_must_end_with_a_whole_line(site):
+    line = '{"key":"price","value":"1"}\n'
+    for serial, text in enumerate([line, line, line[:-5], ""], 1):
+        (site.volume / f"{serial:05}_2027-01-0{serial}T0317Z.ndjson").write_text(text)
+
+    site.put(session="bob")
+    site.back_up(KEEP="1")
+    same("of the files of 0.10.0, the last whole one is held", site.serials(), [2, 3, 4, 5])
+    same("and can be restored", (site.restore(BACKUP="2"), site.map()["price"]), ([2], "1"))
 
 
 def test_a_restore_fits_the_groups_limits(site):
@@ -329,24 +411,40 @@ def test_an_export_before_the_restore_settles_nothing(site):
 # --- failures, and the steps that their messages name ---
 
 
-def test_a_full_volume_is_cured_by_a_lower_keep_or_by_giving_up(site):
-    full = {"functions": CP_ON_A_SMALL_VOLUME, "ROOM": "3"}
-    site.put(price=1)
-    site.back_up(3, **full)
+def test_a_full_volume_is_cured_for_good_by_the_keep_that_the_run_names(site):
+    full = {"functions": SMALL_VOLUME, "ROOM": "650"}
+    site.put(first=PAGE_OF_100_KIB)
+    site.back_up(6, **full)
 
-    site.check_harmless_failure("a run on a full volume", "set KEEP below 3", site.try_to_back_up, **full)
-    site.back_up(KEEP="2", **full)
-    same("with a lower KEEP it succeeds", site.serials(), [3, 4])
+    site.put(second=PAGE_OF_100_KIB)
+    site.check_harmless_failure("a run on a full volume", "enlarge the claim, or set KEEP=2 ", site.try_to_back_up, **full)
+    site.back_up(4, KEEP="2", **full)
+    same("with that KEEP, it succeeds night after night, although the map has grown", site.serials(), [9, 10])
 
-    for _ in range(2):
+
+def test_a_volume_that_lost_maps_fill_is_cured_by_giving_up(site):
+    full = {"functions": SMALL_VOLUME, "ROOM": "250"}
+    for _ in range(3):
         site.lose_map()
-        site.put(price=2)
-        outcome = site.try_to_back_up(KEEP="1", **full | {"ROOM": "2"})
+        site.put(page=PAGE_OF_100_KIB)
+        outcome = site.try_to_back_up(KEEP="1", **full)
     check_failure("a run on a volume that lost maps fill", "GIVE_UP=all and KEEP=1", outcome)
-    same("and removes none of them", site.serials(), [4, 5])
+    same("and removes none of them", site.serials(), [1, 2])
 
-    site.back_up(KEEP="1", GIVE_UP="all", **full | {"ROOM": "2"})
-    same("once they are given up, it succeeds", site.serials(), [6])
+    site.back_up(**settings_named_by(outcome), **full)
+    same("once they are given up, it succeeds", site.serials(), [3])
+
+    site.put(another=PAGE_OF_100_KIB)
+    same("if only a larger claim helps, nothing else is advised", settings_named_by(site.try_to_back_up(**full)), {})
+
+
+def test_a_volume_that_cannot_be_written_is_not_called_full(site):
+    site.put(price=1)
+    site.back_up(3)
+    site.check_harmless_failure("a run", "is not writable: mend its mode", site.try_to_back_up, functions=READ_ONLY_VOLUME)
+
+    site.lose_map()
+    site.check_harmless_failure("giving up", "is writable and has room", site.try_to_back_up, functions=READ_ONLY_VOLUME, GIVE_UP="all")
 
 
 def test_an_empty_or_incomplete_export_is_no_backup(site):
@@ -379,7 +477,7 @@ def test_a_group_that_may_lack_keys_is_restored_only_by_force(site):
 
     absent_ip = new_ip()
     site.lose_map(SERVICE_DNS_NAME=absent_ip, READY_TIMEOUT="1s")
-    check_failure("a restore while the map may be out of reach", "--force", site.try_to_restore())
+    check_failure("a restore while the map may be out of reach", r"set OPTION[\s\S]*--force", site.try_to_restore())
     same("and writes nothing", site.pod.status("GET", "/map/price"), 404)
 
     check_failure("the backup after a forced restore", "run the Job again once that has ended", site.try_to_restore(OPTION="--force"))
@@ -394,7 +492,8 @@ def test_a_failed_upload_fails_the_job(site):
     site.put(price=1)
     for upload in ["false", "false | cat", "false; true"]:
         check_failure(f"the upload `{upload}`", "correct UPLOAD", site.try_to_back_up(UPLOAD=upload))
-    same("the volume has their backups all the same", site.serials(), [1, 2, 3])
+    check_failure("an upload whose pod is killed", "if the log ends here, correct UPLOAD", site.try_to_back_up(UPLOAD="kill -9 $PPID"))
+    same("the volume has their backups all the same", site.serials(), [1, 2, 3, 4])
 
     site.back_up(UPLOAD='cat "$FILE" | cat >../uploaded')
     same("a corrected one gets the new file", json.loads((site.top / "uploaded").read_text()), {"key": "price", "value": "1"})
