@@ -64,7 +64,7 @@ def make_all(binary, release):
     make(["mesh:1"], shell | {"/mesh": SCRIPTS / "mesh.sh"} | with_libraries("/sbin/ip", shutil.which("ip")), ["/mesh"])
 
     # The stock image of deploy/backup. Its shell finds the other tools in itself.
-    make(["busybox:1.37"], shell | {"/bin/cat": shutil.which("busybox")}, ["sh"])
+    make(["busybox:1.37"], shell | {f"/bin/{tool}": shutil.which("busybox") for tool in ["cat", "ls"]}, ["sh"])
 
     # The examples' applications, and the placeholder of k8s-deploy.yaml.
     names = [f"{REGISTRY}/{name}" for name in ["my-shop:7", "my-queue:3", "my-agent:3"]] + ["registry.k8s.io/pause:3.10"]

@@ -1,6 +1,6 @@
 """Runs the containers of deploy/backup's two Jobs as processes, against real sidecars, through losses and failures.
 
-Usage: tests/manifests/backup_jobs.py BINARY    Needs PyYAML and busybox.
+Usage: tests/manifests/backup_jobs.py BINARY    Needs PyYAML, busybox and kubectl.
 The last line is the verdict: "backup jobs: N passed, N failed".
 """
 
@@ -17,6 +17,7 @@ from pathlib import Path
 from harness import ROOT
 from harness.commands import attempt, run
 from harness.manifests import objects_in, pod_of
+from harness.pages import block
 from harness.report import check, run_tests, same, suite, tests_in
 from harness.sidecar import Sidecar, new_ip
 from harness.wait import until
@@ -383,6 +384,30 @@ def test_a_file_without_a_checksum_must_end_with_a_whole_line(site):
     site.back_up(KEEP="1")
     same("of the files of 0.10.0, the last whole one is held", site.serials(), [2, 3, 4, 5])
     same("and can be restored", (site.restore(BACKUP="2"), site.map()["price"]), ([2], "1"))
+
+
+def test_the_manuals_reader_undoes_a_deletion(site):
+    site.put(price=1)
+    site.back_up()
+    site.pod.delete("price")
+
+    commands = block("docs/OPERATIONS.md", "my-shop-reader")
+    [patch] = re.findall(r"^idle='(.*)'$", commands, re.MULTILINE)
+    job = site.top / "job.json"
+    job.write_text(json.dumps({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "reader"}} | RESTORE["spec"]["jobTemplate"]))
+    spec = pod_of(json.loads(run("kubectl", "patch", "--local", "-f", job, "-o", "json", "-p", patch)))["spec"]
+
+    [reader] = spec["containers"]
+    same("the reader only waits", (spec.get("initContainers"), reader["command"]), (None, ["sleep"]))
+    check({"name": "backup", "mountPath": reader["workingDir"]} in reader["volumeMounts"], "in the folder of the backups", reader)
+
+    [copy] = re.findall(r"-c keep -- (.* > backup.ndjson)", commands)
+    run("sh", "-c", copy.replace("00012", "00001"), cwd=site.volume)
+    checksum = run("md5sum", site.volume / "backup.ndjson")[:8]
+    same("the copy has the checksum of its name", checksum, site.file_of(1).name.split("_")[2])
+
+    run(BINARY, "import", site.volume / "backup.ndjson", "--server", f"{site.pod.ip}:4747")
+    same("and its import brings the key back", site.map(), {"price": "1"})
 
 
 def test_a_restore_fits_the_groups_limits(site):

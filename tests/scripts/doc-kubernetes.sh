@@ -38,6 +38,7 @@ kubectl() {
     'exec '*' --context offline '*) command kubectl "${arguments[@]}" ;;
     'exec '*' -- /gossip-sidecar check --service '*) rendered "name: $5" && "$binary" check --service "$net.1:8081" ;;
     'exec '*' -- /gossip-sidecar '*) CLIENT_BIND=$net.1 CLIENT_PORT=8081 "$binary" "${@:3}" ;;
+    'exec job/'*' -c keep -- '*) ;;
     'exec '*) false ;;
     'create secret '*) command kubectl "${arguments[@]}" --dry-run=client -o yaml | tee secret.yaml ;;
     'get secret '*) command kubectl label --local -f secret.yaml read=yes "${arguments[@]:3}" ;;
@@ -46,7 +47,7 @@ kubectl() {
     'config get-contexts '*) command kubectl "${arguments[@]}" ;;
     # tests/cluster runs the Jobs. Here the command only has to give the next one its input.
     'create job '*' --dry-run=client '*) cat "$root/deploy/job.yaml" ;;
-    'set env --local '*) command kubectl "${arguments[@]}" ;;
+    'set env --local '* | 'patch --local '*) command kubectl "${arguments[@]}" ;;
     'apply -f -' | 'create -f -') grep -c '^kind: ' ;;
     esac
 }
@@ -120,7 +121,8 @@ check $? "the results are valid"
 grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.yaml"
 
 # The commands for backups name what that component adds, and read a file of the clone and an earlier export.
-echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/backup]' | render | grep -E 'backup|restore|guest-of' >>"$scratch/rendered.yaml"
+echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/backup]' | render |
+    grep -E 'backup|restore|guest-of|name: keep' >>"$scratch/rendered.yaml"
 ln -s ../gossip-sidecar .
 echo '{"key":"exported","value":"earlier"}' >map.ndjson
 

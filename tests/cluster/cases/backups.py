@@ -188,4 +188,8 @@ def a_larger_map_needs_only_the_groups_patch(group):
     log = run_with_variable(group, "BACKUP=1")
     group.check(restored_in(log) == [1], "its backup can still be restored by its number", log)
     group.check(all(group.map_of(pod) == keys | {"later": "yes"} for pod in group.pods()), f"each pod has its {len(keys)} keys")
+
+    group.paste(block(PAGE, "my-shop-reader").replace("00012", "00002"))
+    copied = (group.repository.parent / "backup.ndjson").read_text()
+    group.check(json.loads(copied) == {"key": "later", "value": "yes"}, "the manual's commands copy a backup from the volume", copied)
     check_removal(group)
