@@ -30,6 +30,7 @@ from harness.manifests import (
     settings_of,
     try_to_kustomize,
 )
+from harness.pages import block
 from harness.report import check, run_tests, same, suite, tests_in
 
 BINARY = sys.argv[1]
@@ -244,6 +245,14 @@ def test_the_manifests_are_complete_without_kustomize():
     # The kubelet expands only the names of variables, which are in upper case.
     [keep] = pod_of(cronjob["spec"]["jobTemplate"])["spec"]["containers"]
     same("neither Flux nor the kubelet changes the script", re.findall(r"\$\{|\$\$|\$\([A-Z_]+\)", keep["command"][-1]), [])
+
+
+def test_the_command_for_a_helm_release_names_the_registry():
+    edit = block("docs/HELM.md", "backup.yaml").partition(" |\n")[0].replace("gossip-sidecar/deploy", "deploy")
+    jobs = jobs_in(objects_in(run("sh", "-c", edit, cwd=ROOT)))
+
+    images = {it["image"].partition(":")[0] for job in jobs for it in containers_of(job)}
+    same("each container of the sidecar's image pulls it from there", images, {"registry.example.com/gossip-sidecar", "busybox"})
 
 
 with suite("backup"):
