@@ -200,8 +200,8 @@ impl CommandLine {
 
 /// Whether this is what kubectl and similar programs take after `--output`.
 fn is_name_of_format(word: &str) -> bool {
-    const FORMATS: &str = "json ndjson jsonl yaml yml csv tsv text table wide name raw jsonpath \
-                           go-template template custom-columns";
+    const FORMATS: &str = "json ndjson jsonl yaml yml kyaml xml csv tsv text table wide name raw \
+                           jsonpath jsonpath-as-json go-template template custom-columns";
 
     // Some formats take an argument, as in `jsonpath={.key}`.
     let name = word.split('=').next().unwrap_or_default();

@@ -105,7 +105,7 @@ fn the_name_of_a_format_is_not_taken_for_that_of_a_file() {
         binary().args(arguments).current_dir(&folder.path).output().unwrap()
     };
 
-    for format in ["json", "JSON", "yaml", "ndjson", "wide", "jsonpath={.key}"] {
+    for format in ["json", "JSON", "yaml", "xml", "ndjson", "wide", "jsonpath={.key}"] {
         assert_fails(&export(format), 2, &["not of a format"]);
     }
     assert_eq!(fs::read_dir(&folder.path).unwrap().count(), 0);

@@ -16,7 +16,8 @@ const MAX_ESCAPE_BYTES: usize = 6;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
-const NOT_TEXT: &str = "is not UTF-8, nor UTF-16 with a byte order mark: convert it with iconv";
+const NOT_TEXT: &str =
+    "is not UTF-8, nor UTF-16 with a byte order mark: convert it with iconv, or unpack it";
 
 /// python-dotenv's own command would replace each `${NAME}` by a variable of the user's shell, and
 /// kubectl's `--from-env-file` would keep quotes and comments as a part of the values.
