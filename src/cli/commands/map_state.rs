@@ -1,8 +1,8 @@
 //! What a sidecar says about its map as a whole, in the headers of `/problems`.
 
 use crate::api::problems::{
-    CLUSTER_TIME_HEADER, FREE_BYTES_HEADER, LINEAGE_HEADER, NO_DEFAULTS_HEADER,
-    TOMBSTONE_TTL_HEADER,
+    CLUSTER_TIME_HEADER, FREE_BYTES_HEADER, FREE_LASTING_BYTES_HEADER, LINEAGE_HEADER,
+    NO_DEFAULTS_HEADER, TOMBSTONE_TTL_HEADER,
 };
 use crate::cli::client::ApiClient;
 use crate::cli::error::CommandResult;
@@ -24,6 +24,8 @@ pub struct MapState {
     pub tombstone_ttl: Duration,
     /// `None` if the sidecar is of a release that does not say.
     pub free_bytes: Option<u64>,
+    /// The room if no key has a TTL. Such keys have a reserve that sessions cannot fill.
+    pub free_lasting_bytes: u64,
 }
 
 impl MapState {
@@ -43,6 +45,7 @@ impl MapState {
             age: Duration::from_millis(clock.now().ms_apart_from(lineage.began_at())),
             tombstone_ttl: tombstone_ttl.unwrap_or_default(),
             free_bytes: number(FREE_BYTES_HEADER),
+            free_lasting_bytes: number(FREE_LASTING_BYTES_HEADER).unwrap_or_default(),
         })
     }
 }

@@ -140,6 +140,20 @@ fn a_backup_that_fills_the_map_exactly_fits_twice() {
 }
 
 #[test]
+fn lasting_keys_are_restored_although_sessions_have_filled_the_map() {
+    let node = Node::alone(&[("MAX_STORE_BYTES", "256KiB")]);
+    run_client(&node, &["import", "--ttl", "1h"], many_lines(1_900, "v").as_bytes());
+    let flags = line("flags/a", "on") + &line("flags/b", "off");
+    let dry_run = |ttl: &[&str]| {
+        run_client(&node, &[&["import", "--dry-run"], ttl].concat(), flags.as_bytes())
+    };
+
+    assert_fails(&dry_run(&["--ttl", "1h"]), 1, &["do not all fit"]);
+    assert_notes(&dry_run(&[]), &["would import 2 keys"]);
+    assert_notes(&restore(&node, &[], &flags), &["restored 2 keys"]);
+}
+
+#[test]
 fn a_guest_restores_only_what_fits_into_the_pods_and_hands_that_over() {
     let addresses = Cluster::addresses(2);
     let only_pod = addresses.list_of(&[0]);
