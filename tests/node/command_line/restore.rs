@@ -85,10 +85,12 @@ fn the_last_line_for_a_key_counts() {
     let newer = line("key/0", "new")
         + &line_with("key/1", "new", r#","ttl":"1h""#)
         + &line_with("key/2", "new", r#","expiresMs":1"#)
+        + &line_with("key/4", "new", r#","default":true"#)
         + &line_with("key/2999", "new", r#","expiresMs":1"#);
 
     let output = restore(&node, &[], &(many_lines(3_000, "old") + &newer));
-    assert_notes(&output, &["restored 2997 keys"]);
+    assert_notes(&output, &["restored 2996 keys"]);
+    assert_eq!(node.get("key/4"), None, "an override that had ended has returned");
     assert_eq!(["key/0", "key/3"].map(|key| node.read(key)), ["new", "old"]);
     assert_eq!(["key/1", "key/2", "key/2999"].map(|key| node.get(key)), [None, None, None]);
 }

@@ -23,8 +23,8 @@ pub trait Destination {
     /// That record has no value.
     fn delete(&mut self, key: &str) -> CommandResult;
 
-    /// The input has a line for this key whose time is over, perhaps after others for the same key.
-    fn skip_expired(&mut self, _key: &str) {}
+    /// The input has a line for this key that is not taken, perhaps after others for the same key.
+    fn skip(&mut self, _key: &str) {}
 
     /// Whether an exported default may become an ordinary value if the group has no defaults.
     fn takes_defaults(&self) -> bool {
@@ -94,7 +94,8 @@ impl<'a> BatchWriter<'a> {
         self.report.has_keys = true;
         self.report.has_content |= !item.value.is_empty();
         if item.has_expired() {
-            return self.skip_expired(&item.key);
+            self.report.expired += 1;
+            return self.skip(&item.key);
         }
 
         if let Some(warning) = self.flag_check.warning(&item.key, &item.value) {
@@ -112,13 +113,12 @@ impl<'a> BatchWriter<'a> {
         Ok(())
     }
 
-    fn skip_expired(&mut self, key: &str) -> CommandResult {
+    fn skip(&mut self, key: &str) -> CommandResult {
         if self.search(key).is_ok() {
             self.flush()?;
         }
 
-        self.destination.skip_expired(key);
-        self.report.expired += 1;
+        self.destination.skip(key);
         Ok(())
     }
 
@@ -131,7 +131,7 @@ impl<'a> BatchWriter<'a> {
         if !becomes_value {
             self.report.has_keys = true;
             self.report.defaults += 1;
-            return Ok(());
+            return self.skip(&item.key);
         }
 
         self.report.former_defaults += 1;
