@@ -97,6 +97,29 @@ fn the_export_of_a_lost_map_does_not_replace_the_one_from_before() {
 }
 
 #[test]
+fn new_sessions_do_not_hide_that_a_lasting_key_of_the_file_was_lost() {
+    let backup = Backup::new();
+    let export = |node: &Node| {
+        run_client(node, &["export", "--prefix", "shop/", "--output", &backup.path], b"")
+    };
+    let log_in =
+        |node: &Node, session: &str| stdout_of(node, &["put", session, "v", "--ttl", "1h"]);
+
+    let lost = Node::alone(&[]);
+    lost.write("shop/price", "1.99");
+    log_in(&lost, "shop/session-1");
+    assert_notes(&export(&lost), &["exported 2 keys"]);
+
+    let node = Node::alone(&[]);
+    log_in(&node, "shop/session-2");
+    log_in(&node, "shop/session-3");
+    assert_fails(&export(&node), 1, &["not replaced", "keys that the map lacks"]);
+
+    assert_notes(&run_client(&node, &["restore", &backup.path], b""), &["restored 1 key"]);
+    assert_notes(&export(&node), &["exported 3 keys"]);
+}
+
+#[test]
 fn the_name_of_a_format_is_not_taken_for_that_of_a_file() {
     let node = filled_node();
     let folder = Scratch::new();
