@@ -85,10 +85,12 @@ fn the_last_line_for_a_key_counts() {
     let newer = line("key/0", "new")
         + &line_with("key/1", "new", r#","ttl":"1h""#)
         + &line_with("key/2", "new", r#","expiresMs":1"#)
+        + &line_with("key/4", "new", r#","default":true"#)
         + &line_with("key/2999", "new", r#","expiresMs":1"#);
 
     let output = restore(&node, &[], &(many_lines(3_000, "old") + &newer));
-    assert_notes(&output, &["restored 2997 keys"]);
+    assert_notes(&output, &["restored 2996 keys"]);
+    assert_eq!(node.get("key/4"), None, "an override that had ended has returned");
     assert_eq!(["key/0", "key/3"].map(|key| node.read(key)), ["new", "old"]);
     assert_eq!(["key/1", "key/2", "key/2999"].map(|key| node.get(key)), [None, None, None]);
 }
@@ -137,6 +139,20 @@ fn a_backup_that_fills_the_map_exactly_fits_twice() {
     assert_notes(&restore(&node, &[], &backup), &["restored 1501 keys"]);
     assert_notes(&restore(&node, &[], &backup), &["restored 0 keys; kept 1501 keys"]);
     assert_eq!(stdout_of(&node, &["export"]), backup);
+}
+
+#[test]
+fn lasting_keys_are_restored_although_sessions_have_filled_the_map() {
+    let node = Node::alone(&[("MAX_STORE_BYTES", "256KiB")]);
+    run_client(&node, &["import", "--ttl", "1h"], many_lines(1_900, "v").as_bytes());
+    let flags = line("flags/a", "on") + &line("flags/b", "off");
+    let dry_run = |ttl: &[&str]| {
+        run_client(&node, &[&["import", "--dry-run"], ttl].concat(), flags.as_bytes())
+    };
+
+    assert_fails(&dry_run(&["--ttl", "1h"]), 1, &["do not all fit"]);
+    assert_notes(&dry_run(&[]), &["would import 2 keys"]);
+    assert_notes(&restore(&node, &[], &flags), &["restored 2 keys"]);
 }
 
 #[test]
