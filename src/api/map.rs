@@ -104,7 +104,7 @@ pub fn with_fitting_media_type(
 }
 
 fn is_valid_as(media_type: &str, value: &[u8]) -> bool {
-    match std::str::from_utf8(value) {
+    match simdutf8::basic::from_utf8(value) {
         Ok(text) if media_type == JSON => Json::parse(text).is_ok(),
         Ok(_) => true,
         Err(_) => media_type == OCTET_STREAM,
