@@ -6,7 +6,8 @@ use gossip_sidecar::internals::node::MAX_OUTGOING_TRANSFERS;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 /// Far more than a node has threads for its calls.
 const PEERS: usize = 30;
@@ -18,6 +19,8 @@ struct Peers {
     last_words: OnceLock<&'static str>,
     hanging: AtomicUsize,
     most_hanging: AtomicUsize,
+    /// Each connection on which they have hung.
+    hung_on: Mutex<Vec<TcpStream>>,
 }
 
 impl Peers {
@@ -67,6 +70,7 @@ impl Peers {
 
     fn hang(&self, mut stream: &TcpStream, words: &str) -> io::Result<()> {
         stream.write_all(words.as_bytes())?;
+        self.hung_on.lock().unwrap().push(stream.try_clone()?);
         self.most_hanging.fetch_max(self.hanging.fetch_add(1, SeqCst) + 1, SeqCst);
 
         let closed = stream.read_to_end(&mut Vec::new());
@@ -112,6 +116,28 @@ fn peers_that_hang_within_a_line_hold_few_threads_and_leave_a_write_to_another_c
     assert_eq!(other.read("small"), "v");
     assert!(most_threads > threads, "no peer has held a thread");
     assert!(most_threads <= threads + MAX_OUTGOING_TRANSFERS + 2, "{most_threads} after {threads}");
+}
+
+#[test]
+fn a_large_value_that_all_peers_offer_at_once_is_not_fetched_from_each() {
+    const VALUE_BYTES: usize = 500_000;
+    let (peers, node) = Peers::with_node(&[]);
+    peers.hang_all(&node, format!("put {} 3 {VALUE_BYTES}\nbig", version()).leak());
+
+    // The first copies have to be slow, or the node rightly reads the others too.
+    std::thread::sleep(Duration::from_millis(100));
+    let rest = "v".repeat(VALUE_BYTES) + "\ndone 00000001 0 0\n";
+    let streams = std::mem::take(&mut *peers.hung_on.lock().unwrap());
+    std::thread::scope(|scope| {
+        for mut stream in &streams {
+            let rest = rest.as_bytes();
+            scope.spawn(move || stream.write_all(rest).and(stream.read_to_end(&mut Vec::new())));
+        }
+    });
+
+    assert_eq!(node.read("big").len(), VALUE_BYTES);
+    let copies = node.count("nBytesReceived") as usize / VALUE_BYTES;
+    assert!(copies <= MAX_OUTGOING_TRANSFERS, "{copies} copies");
 }
 
 #[test]
@@ -165,7 +191,8 @@ fn beyond_the_limit_on_transfers_a_long_turn_is_refused_and_a_short_exchange_is_
     };
 
     let transfers: Vec<TcpStream> = (0..MAX_TRANSFERS).map(|_| begin_record()).collect();
-    wait_until("each holds a thread", || node.threads() >= threads + MAX_TRANSFERS);
+    // One thread was spare from the start.
+    wait_until("each holds a thread", || node.threads() >= threads + MAX_TRANSFERS - 1);
 
     assert_eq!(read_until_closed(&begin_record()), b"refuse busy\n");
 
