@@ -8,7 +8,7 @@
 //! other turns are short anyway.
 //!
 //! Two kinds of buffer may be larger, since they may have to carry a whole map over a link with
-//! high latency. A node that has much to send uses a large (*wide*) send buffer, if one is free.
+//! high latency. A node that has much to send uses a *wide* send buffer, if memory is free for it.
 //! And for its initial sync (the *first fetch*), a new node lets the kernel auto-tune the receive
 //! buffer, since many systems cap an explicitly set size at about 400 KiB.
 
@@ -118,13 +118,20 @@ impl KernelBuffers {
 
     /// Call this before each write of a transfer, with the bytes that will then be on their way.
     pub fn make_room_to_send(&mut self, memory: &Memory, tcp: &TcpStream, bytes: u64) {
-        if bytes <= self.bytes as u64 || self.wide_send.is_some() {
+        let bytes = bytes.min(UNBOUNDED_BUFFER_BYTES as u64) as usize;
+        if bytes <= self.bytes {
             return;
         }
 
-        self.wide_send = memory.peers.take_wide_buffer();
-        let wide_bytes = self.wide_send.as_ref().map_or(0, Permit::count);
+        // A buffer that only doubles leaves memory for sending the same value to many peers. One
+        // that the kernel still sizes may grow to a whole turn at any time.
+        let wanted_bytes = match self.send_bytes {
+            Some(_) => bytes.next_power_of_two() - self.bytes,
+            None => UNBOUNDED_BUFFER_BYTES,
+        };
+        memory.peers.widen_buffer(&mut self.wide_send, wanted_bytes);
 
+        let wide_bytes = self.wide_send.as_ref().map_or(0, Permit::count);
         if self.send_bytes.is_some() || wide_bytes < UNBOUNDED_BUFFER_BYTES {
             self.set_send_buffer(tcp, self.bytes + wide_bytes);
         }

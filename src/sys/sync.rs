@@ -147,6 +147,14 @@ impl Permit {
     pub fn count(&self) -> usize {
         self.count
     }
+
+    /// One permit for both. They must be of the same semaphore.
+    pub fn joined_with(mut self, other: Option<Self>) -> Self {
+        if let Some(mut other) = other {
+            self.count += std::mem::take(&mut other.count);
+        }
+        self
+    }
 }
 
 impl Drop for Permit {

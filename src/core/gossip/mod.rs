@@ -31,5 +31,7 @@ pub use membership::{
     Resolution, SETTLED_MS, SyncPoint, Transition, Transitions, USUAL_CACHE_MS, answer_about_peers,
     dns_lag_ms, group, is_own_address,
 };
-pub use schedule::{Action, Event, MAX_OPENED, Outcome, Scheduler, SyncDemand, TokenBucket};
+pub use schedule::{
+    Action, Event, MAX_AWAITED, MAX_OPENED, Outcome, Scheduler, SyncDemand, TokenBucket,
+};
 pub use state::{CallEffects, GossipState};

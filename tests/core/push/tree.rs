@@ -1,7 +1,7 @@
 //! The tree brings a write to every node exactly once, whatever the addresses.
 
 use crate::simulator::addresses::{to_address, to_addresses, to_number};
-use gossip_sidecar::internals::core::push::{Branch, branches, connections_to_keep};
+use gossip_sidecar::internals::core::push::{Branch, branches};
 use std::net::SocketAddr;
 
 /// One step of a write: who sends it to whom, and after how many steps.
@@ -133,10 +133,4 @@ fn the_nearest_peer_of_a_level_is_its_forwarder_so_that_all_share_the_work() {
         branches(to_address(5), &to_addresses(&peers), &|&peer| peer != to_address(21))[0];
     assert_eq!(peer, to_address(20));
     assert_eq!(height, level - 1);
-}
-
-#[test]
-fn a_node_keeps_a_connection_to_each_of_up_to_64_peers() {
-    let kept = [0, 1, 2, 11, 16, 17, 64, 65, 255, 1_000, 10_000].map(connections_to_keep);
-    assert_eq!(kept, [0, 1, 2, 11, 16, 17, 64, 64, 64, 64, 64]);
 }

@@ -9,7 +9,7 @@ mod rounds;
 mod member_poll;
 mod scheduler;
 
-pub use calls::{MAX_OPENED, TokenBucket};
+pub use calls::{MAX_AWAITED, MAX_OPENED, TokenBucket};
 pub use events::{Event, Outcome};
 pub use member_poll::SyncDemand;
 pub use scheduler::{Action, Scheduler};
