@@ -99,7 +99,9 @@ impl ExchangeTimeouts {
 
     /// For how long a transfer has moved; 0 for a conversation.
     fn transfer_ms(&self) -> u64 {
-        if self.bytes < MIN_TRANSFER_BYTES { 0 } else { self.moved_at_ms - self.began_ms }
+        // A wait of our own may have begun before these timeouts did.
+        let moved_for_ms = self.moved_at_ms.saturating_sub(self.began_ms);
+        if self.bytes < MIN_TRANSFER_BYTES { 0 } else { moved_for_ms }
     }
 }
 
@@ -135,5 +137,14 @@ mod tests {
             assert_eq!(timeouts.deadline_ms(took_ms, 1_000), took_ms + silence_ms);
             assert_eq!(timeouts.is_slow(), is_slow);
         }
+    }
+
+    #[test]
+    fn a_wait_from_before_the_beginning_makes_no_transfer_slow() {
+        let mut timeouts = ExchangeTimeouts::new(30);
+        timeouts.record_own_delay(30);
+        timeouts.record_progress(MIN_TRANSFER_BYTES, 31);
+
+        assert!(!timeouts.is_slow());
     }
 }
