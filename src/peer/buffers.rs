@@ -124,10 +124,11 @@ impl KernelBuffers {
         }
 
         // A buffer that only doubles leaves memory for sending the same value to many peers. One
-        // that the kernel still sizes may grow to a whole turn at any time.
+        // that is left to the kernel may grow to a whole turn at any time.
+        let is_memory_ample = memory.peers.limits().wide_bytes >= 2 * UNBOUNDED_BUFFER_BYTES;
         let wanted_bytes = match self.send_bytes {
-            Some(_) => bytes.next_power_of_two() - self.bytes,
-            None => UNBOUNDED_BUFFER_BYTES,
+            None if is_memory_ample => UNBOUNDED_BUFFER_BYTES,
+            _ => bytes.next_power_of_two() - self.bytes,
         };
         memory.peers.widen_buffer(&mut self.wide_send, wanted_bytes);
 

@@ -188,7 +188,7 @@ mutation "a confirmed write calls two peers at a time" src/core/gossip/membershi
 mutation "a drain calls two peers at a time" src/core/gossip/membership/confirmations.rs \
     'peers: usize::MAX' 'peers: 2' --test core_tests round_trips::
 mutation "a confirmed write reopens its connections" src/core/push/tree.rs \
-    'MAX_CONNECTED_PEERS: usize = 64' 'MAX_CONNECTED_PEERS: usize = 16' --test core_tests round_trips::
+    'MAX_OUTGOING_CONNECTIONS: usize = 120' 'MAX_OUTGOING_CONNECTIONS: usize = 16' --test core_tests round_trips::
 awaited() { mutation "awaited peers: $1" "src/core/gossip/schedule/$2" "${@:3}" --test core_tests scheduler::waiting; }
 awaited "their calls take the slots of deliveries" calls.rs 'Purpose::Awaited => &mut occupancy.awaited' 'Purpose::Awaited => &mut occupancy.usual'
 awaited "dead addresses take all their slots" calls.rs 'awaited.in_doubt < MAX_AWAITED_IN_DOUBT' 'true'

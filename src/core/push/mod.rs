@@ -13,4 +13,4 @@ mod reader;
 
 pub use outbox::{Batch, Delivery, MAX_PUSH_RECORD_BYTES, Outbox};
 pub use reader::PushReader;
-pub use tree::{Branch, MAX_DIRECT_PEERS, MAX_OUTGOING, branches, links_to_keep};
+pub use tree::{Branch, MAX_DIRECT_PEERS, MAX_OUTGOING_CONNECTIONS, branches, links_to_keep};

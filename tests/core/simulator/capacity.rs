@@ -1,7 +1,8 @@
 //! The daemon's limits on the connections that a node accepts, and on its threads.
 //!
 //! An exchange holds no thread while it waits, so any number can be open. But a long turn makes the
-//! exchange a *transfer*, which keeps a thread on each side until it ends.
+//! exchange a *transfer*, which keeps a thread on each side until it ends. That is stricter than the
+//! daemon, which gives the thread back while it waits for the answer to a turn of moderate length.
 
 use super::connections::Fate;
 use super::session::Side;

@@ -110,11 +110,11 @@ fn peers_that_hang_within_a_line_hold_few_threads_and_leave_a_write_to_another_c
 
     let (most_threads, _) = node.peaks_while(|| {
         peers.hang_all(&node, "at 1\ndo");
+        wait_until("peers hold threads", || node.threads() > threads);
         assert_eq!(node.request("PUT", "/map/small?replicas=1&wait=60s", b"v").status, 201);
     });
 
     assert_eq!(other.read("small"), "v");
-    assert!(most_threads > threads, "no peer has held a thread");
     assert!(most_threads <= threads + MAX_OUTGOING_TRANSFERS + 2, "{most_threads} after {threads}");
 }
 
