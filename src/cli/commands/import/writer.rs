@@ -41,8 +41,8 @@ pub struct BatchWriter<'a> {
     map_state: Option<MapState>,
     /// The `--ttl`: no key lives longer.
     max_ttl: Option<Duration>,
-    /// The `--prefix`. That of `export` only selects keys, and is part of them already.
-    prefix: &'a str,
+    /// What is put before each key: the `--prefix`.
+    pub prefix: &'a str,
     flag_check: FlagCheck,
     /// The items not yet passed on, sorted by key.
     batch: Batch,
@@ -60,10 +60,7 @@ impl<'a> BatchWriter<'a> {
             client,
             map_state: None,
             max_ttl: line.duration("ttl")?,
-            prefix: line
-                .option("prefix")
-                .filter(|_| line.command() != "export")
-                .unwrap_or_default(),
+            prefix: line.option("prefix").unwrap_or_default(),
             flag_check: FlagCheck::new(line),
             batch: Batch::default(),
         })
