@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import dataclasses
 import pathlib
+import selectors
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
@@ -177,19 +178,26 @@ def redis_target(replicas: int) -> Target:
 
 
 def writes_a_second(target: Target, clients: int, seconds: float) -> float:
-    until = time.monotonic() + seconds
-    with concurrent.futures.ThreadPoolExecutor(clients) as pool:
-        counts = pool.map(lambda number: keep_writing(target, number, until), range(clients))
-        return sum(counts) / seconds
+    """One thread drives all clients. With a thread each, their contention for Python's lock would decide the rate."""
+    with contextlib.ExitStack() as stack:
+        selector = stack.enter_context(selectors.DefaultSelector())
+        for number in range(clients):
+            connection = Connection(target.address)
+            selector.register(stack.enter_context(connection.socket), selectors.EVENT_READ, (connection, number))
+            connection.socket.sendall(target.request % number)
 
-
-def keep_writing(target: Target, number: int, until: float) -> int:
-    connection = Connection(target.address)
-    count = 0
-    while time.monotonic() < until:
-        write(connection, target, number)
-        count += 1
-    return count
+        count = 0
+        responses = [b""] * clients
+        until = time.monotonic() + seconds
+        while time.monotonic() < until:
+            for key, _ in selector.select():
+                connection, number = key.data
+                responses[number] += connection.receive()
+                if is_confirmed(responses[number], target):
+                    count += 1
+                    responses[number] = b""
+                    connection.socket.sendall(target.request % number)
+        return count / seconds
 
 
 def time_write_s(host: Host, target: Target) -> float:
@@ -199,14 +207,14 @@ def time_write_s(host: Host, target: Target) -> float:
 
     with connection.socket:
         began = time.perf_counter()
-        write(connection, target, 0)
+        connection.socket.sendall(target.request % 0)
+        response = connection.receive()
+        while not is_confirmed(response, target):
+            response += connection.receive()
         return time.perf_counter() - began
 
 
-def write(connection: Connection, target: Target, number: int) -> None:
-    connection.socket.sendall(target.request % number)
-    response = connection.receive()
+def is_confirmed(response: bytes, target: Target) -> bool:
+    """False if more of the response is to come."""
     assert response.startswith(target.beginning), response
-
-    while not response.endswith(target.ending):
-        response += connection.receive()
+    return response.endswith(target.ending)
