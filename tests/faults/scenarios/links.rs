@@ -70,37 +70,37 @@ fn loss(run: &mut Run) -> Result<Proof, Unfinished> {
 }
 
 fn small_mtu(run: &mut Run) -> Result<Proof, Unfinished> {
-    let (dropped, proof) = drop_large_packets(run, write_until_mtu_is_logged)?;
+    run.cluster.wait_until_ready()?;
+    run.disturbed(|run| expect_mtu_in_log(run))?;
+
+    let (dropped, proof) = drop_large_packets(run)?;
     ensure(dropped > 0, || "no packet was too long".into())?;
     Ok(proof)
 }
 
 /// Not every stall proves a small MTU: a pooled connection that never answers may just have died.
-/// So large values go to one node after the other, and thus over ever more paths.
-fn write_until_mtu_is_logged(run: &Run) -> Result<(), String> {
-    let clients = run.clients();
-    let key = clients.unique_key("large");
-    let is_logged = || run.cluster.nodes.iter().any(|node| node.log.lines_with("MTU") > 0);
+/// So here the hello passes, and the value stalls only after the peer has asked for it.
+fn expect_mtu_in_log(run: &Run) -> Result<(), String> {
+    const MTU_ABOVE_ANY_HELLO: usize = 1400;
+    const UNPUSHED_VALUE_BYTES: usize = 15_000;
 
-    for writer in run.cluster.nodes.iter().take_while(|_| !is_logged()) {
-        let value = writer.target.index.to_string().repeat(LARGE_VALUE_BYTES);
-        clients.put(&writer.target, &key, &value);
-        run.cluster.wait_for_each("has the next large value", |node| {
-            clients.get(&node.target, &key).value.as_deref() == Some(&value)
-        })?;
-    }
-    ensure(is_logged(), || "no log names the cause".into())
+    let clients = run.clients();
+    let writer = run.cluster.nodes.last().ok_or("it takes a node")?;
+    run.cluster.wire.set(Faults { mtu: Some(MTU_ABOVE_ANY_HELLO), ..Faults::default() });
+    clients.put(&writer.target, &clients.unique_key("large"), &"x".repeat(UNPUSHED_VALUE_BYTES));
+
+    let is_logged = |_: &_| ensure(writer.log.lines_with("MTU") > 0, || "it does not".into());
+    run.cluster.wait("the writer's log names the cause", SPREAD_LIMIT, is_logged)?;
+    run.cluster.wire.heal();
+    Ok(())
 }
 
 /// Lowers the MTU. A value that needs full-size packets must arrive nevertheless, and must not
-/// block the writes after it. `before_healing` runs while the MTU is still low.
+/// block the writes after it.
 ///
 /// Returns how many packets were dropped: none, if an earlier fault has made the nodes use small
 /// ones.
-pub fn drop_large_packets(
-    run: &mut Run,
-    before_healing: fn(&Run) -> Result<(), String>,
-) -> Result<(u64, Proof), String> {
+pub fn drop_large_packets(run: &mut Run) -> Result<(u64, Proof), String> {
     run.cluster.wait_until_ready()?;
 
     let mtu = run.random.usize(600..=1400);
@@ -119,7 +119,6 @@ pub fn drop_large_packets(
         run.cluster.wait_for_each("has the large value", |node| {
             clients.get(&node.target, &key).value.is_some()
         })?;
-        before_healing(run)?;
 
         let dropped = run.cluster.wire.counts().oversized - before;
         run.cluster.wire.heal();

@@ -63,7 +63,7 @@ const ACTS: [Act; 9] = [
     ("partition", partition),
     ("network", bad_network),
     ("names", bad_dns),
-    ("mtu", |run| links::drop_large_packets(run, |_| Ok(())).map(drop)),
+    ("mtu", |run| links::drop_large_packets(run).map(drop)),
 ];
 
 fn episode(run: &mut Run) -> Result<Proof, Unfinished> {
