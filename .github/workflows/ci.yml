@@ -11,7 +11,7 @@ jobs:
     timeout-minutes: 90
     # The tests need root on Debian, and make namespaces, cgroups and containers of their own.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --cgroupns=host
     steps:
       - uses: actions/checkout@v6
@@ -69,7 +69,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     env:
-      RUSTUP_TOOLCHAIN: 1.85.0
+      RUSTUP_TOOLCHAIN: 1.100.0
     steps:
       - uses: actions/checkout@v6
         with:

@@ -16,8 +16,8 @@ jobs:
     needs: search
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    # The binaries of all architectures are built with Debian's compiler.
-    container: rust:1.95.0-bookworm
+    # The binaries of all architectures are linked with Debian's musl.
+    container: rust:1.100.1-bookworm
     env:
       SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}
     steps:

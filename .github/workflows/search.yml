@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: 180
     # The tests need root on Debian, and make namespaces, cgroups and containers of their own.
     container:
-      image: rust:1.95.0-bookworm
+      image: rust:1.100.1-bookworm
       options: --privileged --cgroupns=host
     steps:
       - uses: actions/checkout@v6

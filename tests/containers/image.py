@@ -28,13 +28,13 @@ def test_the_size():
 
 
 def check_size(name, max_bytes):
-    """The budget binds what .ci/release builds, with Debian's compiler. The Dockerfile's own build has rustup's larger standard library."""
+    """The budget binds what .ci/release builds, with Debian's musl. The Dockerfile's own build has rustup's larger standard library."""
     [image] = json.loads(docker("image", "inspect", name))
     size = image["Size"]
 
     libraries = image["Config"]["Labels"].get("gossip-sidecar.libraries", "")
-    if "pkg:deb/debian/rust-web-src@" not in libraries:
-        print(f"skipped - the size budget: .ci/image has not built this image with Debian's compiler; it has {size} bytes")
+    if "pkg:deb/debian/musl-dev@" not in libraries:
+        print(f"skipped - the size budget: .ci/image has not built this image with Debian's musl; it has {size} bytes")
         print("size: 0 passed, 0 failed, 1 skipped")
         return
 

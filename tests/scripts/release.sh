@@ -35,6 +35,7 @@ check_static_binary() {
     # The core does not log, so only the location of a panic can name one of its files.
     grep -qaE 'src/core/[a-z_/]+\.rs' "$1"
     check $? "$2 says where a panic began"
+    same "$(grep -caF -e "$(rustc --print sysroot)" -e "${CARGO_HOME:-$HOME/.cargo}" "$1")" 0 "$2 names no folder of its builder"
 }
 
 .ci/release >"$scratch/out" 2>"$scratch/log"
@@ -82,7 +83,7 @@ ids = [package["SPDXID"] for package in document["packages"]]
 assert len(ids) == len(set(ids)), "two packages have one id"
 for identifier in ids:
     assert re.fullmatch(r"SPDXRef-[A-Za-z0-9.-]+", identifier), identifier
-linked = {"gossip-sidecar", "httparse", "musl-dev", "libunwind-14-dev", "rust-web-src"}
+linked = {"gossip-sidecar", "httparse", "musl-dev", "libunwind-14-dev", "rust-std"}
 missing = linked - {package["name"] for package in document["packages"]}
 assert not missing, missing
 END
