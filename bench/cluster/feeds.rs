@@ -170,10 +170,10 @@ fn spawn_reader(
         let mut line = String::new();
         while input.read_line(&mut line).is_ok_and(|length| length > 0) {
             let arrived_at = Instant::now();
-            if let Some(number) = find_number(&line) {
-                if report.send(Arrival { reader, number, arrived_at }).is_err() {
-                    return;
-                }
+            if let Some(number) = find_number(&line)
+                && report.send(Arrival { reader, number, arrived_at }).is_err()
+            {
+                return;
             }
             line.clear();
         }

@@ -33,11 +33,11 @@ fn main() -> ExitCode {
     let runs = simulate_all(&plan);
     print_table(&plan, &runs);
 
-    if let Some(file) = &plan.svg {
-        if let Err(error) = std::fs::write(file, plot::svg(&plan, &runs)) {
-            eprintln!("cannot write {file}: {error}");
-            return ExitCode::FAILURE;
-        }
+    if let Some(file) = &plan.svg
+        && let Err(error) = std::fs::write(file, plot::svg(&plan, &runs))
+    {
+        eprintln!("cannot write {file}: {error}");
+        return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
 }

@@ -130,10 +130,10 @@ pub fn check_origin(head: &Head<'_>, allowed_names: Option<&[String]>) -> Result
     if let Some(host) = head.header_bytes("Host") {
         check_host(&host, allowed_names)?;
     }
-    if let (Some(authority), Some(allowed_names)) = (head.parts.authority, allowed_names) {
-        if !is_allowed_host(authority.as_bytes(), allowed_names) {
-            return Err(foreign_host());
-        }
+    if let (Some(authority), Some(allowed_names)) = (head.parts.authority, allowed_names)
+        && !is_allowed_host(authority.as_bytes(), allowed_names)
+    {
+        return Err(foreign_host());
     }
 
     let is_cross_site = has_header(head, "Sec-Fetch-Site", "cross-site");

@@ -75,7 +75,7 @@ pub fn parse_digits(digits: &[u8], radix: u32) -> Option<usize> {
 
 /// Tools on Windows begin a file with a byte order mark.
 pub fn without_byte_order_mark(text: &str) -> &str {
-    text.strip_prefix('\u{feff}').unwrap_or(text)
+    text.trim_prefix('\u{feff}')
 }
 
 fn decode_text(text: &str, plus_sign: PlusSign) -> Result<Cow<'_, str>, Response> {

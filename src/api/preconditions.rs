@@ -164,7 +164,7 @@ impl Tags {
         loop {
             unparsed = unparsed.trim_matches(is_separator);
             let is_weak = unparsed.starts_with("W/");
-            let quoted = unparsed.strip_prefix("W/").unwrap_or(unparsed);
+            let quoted = unparsed.trim_prefix("W/");
             let (tag, after_tag) = quoted.strip_prefix('"')?.split_once('"')?;
 
             if !is_weak || comparison == TagComparison::Weak {

@@ -150,7 +150,7 @@ fn append_value(list: &mut Vec<u8>, value: &[u8]) {
 fn into_text(value: Cow<'_, [u8]>) -> Cow<'_, str> {
     match value {
         Cow::Borrowed(bytes) => String::from_utf8_lossy(bytes),
-        Cow::Owned(bytes) => String::from_utf8_lossy(&bytes).into_owned().into(),
+        Cow::Owned(bytes) => String::from_utf8_lossy_owned(bytes).into(),
     }
 }
 

@@ -115,7 +115,7 @@ impl Cluster {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
         // The store keeps changes of up to 256 KiB of keys, so long keys make clients lag.
-        let length = if seed % 6 == 0 { 20_000 } else { 0 };
+        let length = if seed.is_multiple_of(6) { 20_000 } else { 0 };
         let key =
             |number| format!("{}/{}{}", ["a", "b"][number % 2], number / 2, "x".repeat(length));
         let keys = (0..rng.usize(2..16)).map(key).collect();
@@ -324,7 +324,8 @@ fn check_history(seed: u64, seen: &mut Seen) {
     });
 
     // With a subscription the store never drops its log, so a quarter of the histories have none.
-    let scopes = clients.iter().map(|client| client.scope.clone()).filter(|_| seed % 4 != 0);
+    let scopes =
+        clients.iter().map(|client| client.scope.clone()).filter(|_| !seed.is_multiple_of(4));
     let mut watchers: Vec<_> = scopes.map(|scope| Watcher { scope, asleep_since: None }).collect();
 
     for action in 0..ACTIONS {

@@ -174,7 +174,7 @@ impl Cluster {
     }
 
     fn settings_of_setup(&self, index: usize) -> Vec<(&'static str, String)> {
-        let workers = if index % 2 == 0 { 4 } else { 1 };
+        let workers = if index.is_multiple_of(2) { 4 } else { 1 };
         let mut settings =
             vec![("LOG_LEVEL", "info".to_owned()), ("HTTP_THREADS", workers.to_string())];
         if self.setup == Setup::TwoNames {

@@ -63,10 +63,11 @@ impl Target {
         let is_ready = response.is_ok_and(|response| response.status == 200);
 
         let is_same_process = incarnation == self.incarnation();
-        if is_ready && is_same_process {
-            if let Some(life) = self.lives().last_mut() {
-                life.first_seen_ready.get_or_insert_with(Instant::now);
-            }
+        if is_ready
+            && is_same_process
+            && let Some(life) = self.lives().last_mut()
+        {
+            life.first_seen_ready.get_or_insert_with(Instant::now);
         }
         is_ready
     }

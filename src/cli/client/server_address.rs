@@ -62,7 +62,7 @@ impl ServerAddress {
             return Ok(Self::Unix(server.to_owned()));
         }
 
-        let authority = server.strip_prefix("http://").unwrap_or(server).trim_end_matches('/');
+        let authority = server.trim_prefix("http://").trim_end_matches('/');
         let addresses = addresses_of(authority).map_err(|error| match error.kind() {
             ErrorKind::InvalidInput => invalid_server(server),
             _ => failed(format!("--server {server:?}: {error}")),

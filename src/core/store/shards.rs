@@ -230,7 +230,7 @@ impl Shard {
             let slot = cursor.slot;
             cursor.slot += 1;
 
-            if slot % PREFETCH_BATCH == 0 {
+            if slot.is_multiple_of(PREFETCH_BATCH) {
                 let slots_ahead = slot..slot + PREFETCH_BATCH;
                 prefetch_whole(slots_ahead.filter_map(|slot| self.entries.get_bucket(slot)));
             }

@@ -56,7 +56,7 @@ impl DefaultsDir {
                 has_changed
             }
             Err(error) => {
-                if self.failures_in_a_row % RELOADS_PER_REMINDER == 0 {
+                if self.failures_in_a_row.is_multiple_of(RELOADS_PER_REMINDER) {
                     log::warn!("DEFAULTS_DIR: {} cannot be read: {error}", self.path.display());
                 }
                 self.failures_in_a_row += 1;

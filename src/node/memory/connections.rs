@@ -102,7 +102,7 @@ impl Connections {
     /// Counts a connection as admitted, or queues it if the limit is reached.
     pub fn admit(&self, slot: &mut ConnectionSlot) -> Result<(), InQueue> {
         let add_one = |count: usize| (count < self.limit()).then_some(count + 1);
-        let acquire = || self.admitted.fetch_update(Relaxed, Relaxed, add_one).ok();
+        let acquire = || self.admitted.try_update(Relaxed, Relaxed, add_one).ok();
 
         slot.ticket.acquire_in_turn(1, acquire)?;
         slot.admitted = Some(Counted::already_in(&self.admitted));

@@ -164,11 +164,11 @@ impl DnsQuestion<'_> {
         for _ in 0..=MAX_ALIASES {
             let Answers { addresses, alias, is_cut_short } =
                 self.read_answers(message, count, &name)?;
-            if addresses.is_empty() {
-                if let Some(target) = alias {
-                    name = target;
-                    continue;
-                }
+            if addresses.is_empty()
+                && let Some(target) = alias
+            {
+                name = target;
+                continue;
             }
 
             return Some(if is_truncated || is_cut_short {

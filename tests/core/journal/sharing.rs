@@ -222,7 +222,7 @@ fn a_slow_holder_makes_no_second_writer() {
 
     // The holder gets to save every 1.5 s, as on a slow card.
     for tick in 0..1_200 {
-        let is_saving = (tick * TICK_MS) % 1_500 == 0;
+        let is_saving = (tick * TICK_MS).is_multiple_of(1_500);
         group.sharer(1).health = if is_saving { Health::Well } else { Health::Frozen };
         group.pod(2).put(&format!("key {tick}"), "", None);
         group.run_for(TICK_MS);

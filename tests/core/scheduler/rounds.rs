@@ -60,10 +60,10 @@ fn a_shuffled_cycle_reaches_every_peer_once() {
     pod.set_peers(everyone.clone(), 0);
 
     let called = peers(&calls_until(&mut pod, 0, 200_000, |_| KNEW_IT));
-    let cycles: Vec<&[u32]> = called.chunks_exact(20).collect();
+    let (cycles, _) = called.as_chunks::<20>();
     assert!(cycles.len() > 8);
 
-    for cycle in &cycles {
+    for cycle in cycles {
         assert_eq!(sorted(cycle.to_vec()), everyone);
     }
     assert!(cycles.windows(2).all(|pair| pair[0] != pair[1]), "each in an order of its own");

@@ -175,11 +175,11 @@ impl Simulator {
         }
 
         // A process closes the connections from before its freeze without reading them.
-        if let Event::Arrive { id, to: side, .. } = event {
-            if self.sessions[&id].began_us < self.nodes[node].resumed_us {
-                self.time_out(id);
-                return Some(Event::Broken { id, side });
-            }
+        if let Event::Arrive { id, to: side, .. } = event
+            && self.sessions[&id].began_us < self.nodes[node].resumed_us
+        {
+            self.time_out(id);
+            return Some(Event::Broken { id, side });
         }
         Some(event)
     }

@@ -31,13 +31,13 @@ impl Episodes {
     pub fn nth(self, number: usize, seed: u64) -> (Scenario, usize) {
         match self {
             Self::Faults => (nemesis::EPISODES[number % nemesis::EPISODES.len()], number),
-            Self::Absences if (number + 1) % CROWD_EVERY == 0 => (absences::CROWD, number),
+            Self::Absences if (number + 1).is_multiple_of(CROWD_EVERY) => (absences::CROWD, number),
             // The seed chooses the first, so that short histories differ and long ones have all.
             Self::Absences => {
                 let index = (seed + number as u64) % absences::SCENARIOS.len() as u64;
                 (absences::SCENARIOS[index as usize], number)
             }
-            Self::Both if number % 2 == 0 => Self::Absences.nth(number / 2, seed),
+            Self::Both if number.is_multiple_of(2) => Self::Absences.nth(number / 2, seed),
             Self::Both => Self::Faults.nth(number / 2, seed),
         }
     }

@@ -41,8 +41,8 @@ pub const SCENARIOS: &[Scenario] = &[
 /// One half of the nodes replaces the other.
 fn replaced(run: &mut Run) -> Result<Proof, Unfinished> {
     let nodes = run.cluster.nodes.len();
-    for index in nodes / 2..nodes {
-        run.cluster.nodes[index].leave()?;
+    for node in &mut run.cluster.nodes[nodes / 2..] {
+        node.leave()?;
     }
 
     replace_first_half(run)
@@ -85,8 +85,8 @@ fn replace_first_half(run: &mut Run) -> Result<Proof, Unfinished> {
     run.endure()?;
 
     let began = Instant::now();
-    for index in 0..half {
-        run.cluster.nodes[index].ask_to_leave()?;
+    for node in &run.cluster.nodes[..half] {
+        node.ask_to_leave()?;
     }
     for index in half..nodes {
         run.cluster.start(index)?;

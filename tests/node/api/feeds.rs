@@ -82,7 +82,7 @@ fn a_feed_has_the_state_and_then_each_change_on_any_node() {
 
     // An id of another node, or a malformed id, gets the whole state again.
     let far_feed = Feed::open(far, "", None);
-    let far_id = format!("{}-0", &far.stats()["node"]);
+    let far_id = format!("{}-0", far.stats()["node"]);
     drop(far_feed);
     for unknown in [&*far_id, "", "x", "ffffffff-18446744073709551615"] {
         let mut feed = Feed::open(near, "a/", Some(unknown));

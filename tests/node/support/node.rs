@@ -355,7 +355,7 @@ impl Drop for Node {
 fn workers_of_this_test() -> &'static str {
     let mut hasher = DefaultHasher::new();
     (std::thread::current().name(), seed()).hash(&mut hasher);
-    if hasher.finish() % 2 == 0 { "1" } else { "4" }
+    if hasher.finish().is_multiple_of(2) { "1" } else { "4" }
 }
 
 /// How the processes of one node are started, and where their log goes.

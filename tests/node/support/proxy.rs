@@ -82,10 +82,10 @@ impl Relay {
             let bytes = &mut buffer[..count];
             (self.side)(&mut lock(&self.tape)).extend_from_slice(bytes);
 
-            if let Some(flip_at) = self.flip_at {
-                if (position..position + count).contains(&flip_at) {
-                    bytes[flip_at - position] ^= 1;
-                }
+            if let Some(flip_at) = self.flip_at
+                && (position..position + count).contains(&flip_at)
+            {
+                bytes[flip_at - position] ^= 1;
             }
             position += count;
 

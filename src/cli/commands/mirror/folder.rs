@@ -13,7 +13,6 @@ use super::tree::{FileMode, STAGED, Tree, UNFINISHED, kind_of, remove_all};
 use super::visible::{Layout, Moment, Visible};
 use crate::cli::commands::follow_prefix::Origin;
 use crate::cli::output::note;
-use rustix::fs::FlockOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::hash::{BuildHasher, RandomState};
@@ -390,9 +389,9 @@ fn names_within<'a>(
 
 fn lock(folder: &Path) -> io::Result<File> {
     let file = File::open(folder)?;
-    match rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive) {
+    match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => {
+        Err(fs::TryLockError::WouldBlock) => {
             Err(io::Error::other("another mirror is using this folder"))
         }
         Err(error) => Err(error.into()),

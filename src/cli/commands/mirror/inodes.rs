@@ -50,7 +50,7 @@ pub fn is_large() -> bool {
 /// Now and then syncs the file system of a large mirror. Call this for each file, link or folder
 /// that is made, and for each that is read, since reading may set the time of access.
 pub fn limit_dirty_inodes(path: &Path) {
-    if is_large() && DIRTY_INODES.fetch_add(1, Relaxed) % MAX_DIRTY_INODES == 0 {
+    if is_large() && DIRTY_INODES.fetch_add(1, Relaxed).is_multiple_of(MAX_DIRTY_INODES) {
         // If the disk fails, the sync of the batch says so too.
         let _ = File::open(path.parent().unwrap_or(path)).map(rustix::fs::syncfs);
     }
@@ -59,7 +59,7 @@ pub fn limit_dirty_inodes(path: &Path) {
 
 /// Now and then makes headroom below the limit. Call this for each path that is looked up.
 pub fn limit_cached_inodes(path: &Path) {
-    if USED_INODES.fetch_add(1, Relaxed) % INODES_A_HEADROOM == 0 && !is_in_memory(path) {
+    if USED_INODES.fetch_add(1, Relaxed).is_multiple_of(INODES_A_HEADROOM) && !is_in_memory(path) {
         // The kernel frees inodes for this allocation, and gets the memory back at once.
         drop(std::hint::black_box(vec![1u8; HEADROOM_BYTES]));
     }

@@ -69,7 +69,7 @@ impl<'a> ProcessSignal<'a> {
         }
 
         let wanted = signal_name.unwrap_or("HUP").to_ascii_uppercase();
-        let wanted = wanted.strip_prefix("SIG").unwrap_or(&wanted);
+        let wanted = wanted.trim_prefix("SIG");
         let Some(&(signal_name, signal)) = SIGNALS.iter().find(|(name, _)| *name == wanted) else {
             let names = SIGNALS.map(|(name, _)| name).join(", ");
             return Err(usage(format!("--reload-signal is invalid: expected one of {names}")));
@@ -136,7 +136,7 @@ impl<'a> ProcessSignal<'a> {
         }
 
         // The fields follow the name, which is in parentheses and may itself contain any character.
-        let stat = String::from_utf8_lossy(&read("stat")?).into_owned();
+        let stat = String::from_utf8_lossy_owned(read("stat")?);
         let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
         let field = |number_in_manual: usize| fields.get(number_in_manual - 3)?.parse::<u64>().ok();
 

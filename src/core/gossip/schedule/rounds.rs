@@ -212,7 +212,7 @@ impl Rounds {
     fn plan_settling_round(&mut self, unsettled: Vec<SocketAddr>) {
         self.interval_ms = self.base_interval_ms;
 
-        if self.quiet_rounds % 2 == 0 {
+        if self.quiet_rounds.is_multiple_of(2) {
             self.cycle.extend(self.rng.choice(unsettled));
         }
     }
@@ -221,7 +221,7 @@ impl Rounds {
     /// left to the shuffled order.
     fn route_along_ring(&mut self, members: &Members) -> Route {
         self.ring_rounds = self.ring_rounds.wrapping_add(1);
-        if self.ring_rounds % CYCLE_EVERY_ROUNDS == 0 {
+        if self.ring_rounds.is_multiple_of(CYCLE_EVERY_ROUNDS) {
             return Route::Elsewhere;
         }
 
@@ -234,7 +234,7 @@ impl Rounds {
         let successor = members.ring().next();
         let has_room = |&peer: &SocketAddr| !members.get(peer).is_some_and(Member::is_full);
         let stand_in = members.ring().find(has_room).filter(|&peer| Some(peer) != successor);
-        if stand_in.is_some() && self.ring_rounds % 2 == 0 {
+        if stand_in.is_some() && self.ring_rounds.is_multiple_of(2) {
             self.cycle.extend(stand_in);
             return Route::Elsewhere;
         }
