@@ -99,7 +99,7 @@ cd "$scratch" || exit 1
 helm registry login --plain-http --username tester --password-stdin "$host" <<<secret >/dev/null 2>&1
 helm create my-shop >/dev/null && patch --quiet -d my-shop -p1 <"$project/deploy/example/helm.patch"
 sed -i "s|file://.*helm|\"oci://$host/owner/charts\"|" my-shop/Chart.yaml
-sed -i '/^  image: {repository: /d' my-shop/values.yaml
+sed -i '/^gossip-sidecar:$/,/^  image: /d' my-shop/values.yaml
 helm dependency update --plain-http my-shop >/dev/null 2>&1
 same "$(helm template my-shop my-shop | grep -c "image: \"$host/owner/gossip-sidecar:$version\"")" 2 \
     "a chart that depends on the published one runs the published image"
