@@ -1,26 +1,25 @@
-"""Fills in the templates of the pages, and draws their plots.
+"""Fills in the template of the page, and draws its plots.
 
-In a template, a line `@COMMAND ARGUMENT; ARGUMENT…` is replaced with the result of the Report method of that name. Figures are
+In the template, a line `@COMMAND ARGUMENT; ARGUMENT…` is replaced with the result of the Report method of that name. Figures are
 selected with regular expressions.
 """
 
 import html
-import os
 import pathlib
 import re
 import statistics
 
-# Each template in this folder, and its page in docs.
-PAGES = {"page.md": "BENCHMARKS.md", "internals.md": "internals/BENCHMARKING.md"}
+TEMPLATE = pathlib.Path(__file__).with_name("page.md")
+PLOTS = "benchmarks"
 PANEL_PX, LABEL_PX, BAR_PX, ROW_PX, MARGIN_PX = 290, 120, 116, 17, 14
 
 
-def write(results, docs):
-    plots = docs / "benchmarks"
+def write(results, folder):
+    """Writes the page into the folder, and its plots into a subfolder."""
+    plots = folder / PLOTS
     plots.mkdir(parents=True, exist_ok=True)
 
-    for template, page in PAGES.items():
-        Report(results, docs / page, plots).write(pathlib.Path(__file__).with_name(template).read_text())
+    (folder / "BENCHMARKS.md").write_text(Report(results, plots).fill(TEMPLATE.read_text()))
 
 
 def number(value):
@@ -32,13 +31,12 @@ def is_higher_better(figure):
 
 
 class Report:
-    def __init__(self, results, page, plots):
-        self.results, self.page, self.plots = results, page, plots
+    def __init__(self, results, plots):
+        self.results, self.plots = results, plots
 
-    def write(self, template):
-        fill = lambda line: getattr(self, line[1])(*filter(None, line[2].split("; ")))
-        self.page.parent.mkdir(exist_ok=True)
-        self.page.write_text(re.sub(r"^@(\w+) ?(.*)\n", fill, template, flags=re.MULTILINE))
+    def fill(self, template):
+        run_command = lambda line: getattr(self, line[1])(*filter(None, line[2].split("; ")))
+        return re.sub(r"^@(\w+) ?(.*)\n", run_command, template, flags=re.MULTILINE)
 
     def select(self, pattern):
         """The samples of the matching figures, by figure and system."""
@@ -94,7 +92,7 @@ class Report:
             f'<svg xmlns="http://www.w3.org/2000/svg" width="{width}" height="{top}" viewBox="0 0 {width} {top}"'
             ' font-family="Helvetica,Arial,sans-serif" font-size="12">',
             '<rect width="100%" height="100%" rx="8" fill="white"/>', *shapes, "</svg>\n"]))
-        return f"![{description}]({os.path.relpath(file, self.page.parent)})\n"
+        return f"![{description}]({PLOTS}/{file.name})\n"
 
     def conditions(self):
         """Names the machine, and each section that was measured on another."""
