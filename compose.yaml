@@ -1,4 +1,4 @@
-# Three sidecars, and a client that watches a key. It builds the image first if there is none. docs/DEVELOPMENT.md has a single one.
+# Three sidecars, and a client that watches a key. It builds the image first if there is none. examples/README.md has a single one.
 #
 #   docker compose up                                                        # docker-compose up, if yours is that old
 #   curl -X PUT -d hello http://localhost:8081/map/greeting                  # in another terminal: the client prints it

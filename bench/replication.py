@@ -114,7 +114,7 @@ def offer(rate, windows, ip):
 
     sidecar = Client(f"http://{ip}:8080")
     recipe = {}
-    exec(re.search(r"# limit\.py\n(.*?)```", (REPO / "docs/RECIPES.md").read_text(), re.DOTALL)[1], recipe)
+    exec(re.search(r"# limit\.py\n(.*?)```", (REPO / "examples/README.md").read_text(), re.DOTALL)[1], recipe)
     admitted, due = [0] * len(windows), windows[0]
     while True:
         due += random.expovariate(rate)

@@ -104,7 +104,7 @@ class Pod:
 
 
 class Group:
-    """Encrypted pods with two Services, as the README installs them, and spare hosts for as many new pods."""
+    """Encrypted pods with two Services, as the manual installs them, and spare hosts for as many new pods."""
 
     def __init__(self, stack: contextlib.ExitStack, binary: pathlib.Path, size: int) -> None:
         self.site = Site(stack, 1, 2 * size)

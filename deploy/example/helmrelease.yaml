@@ -1,8 +1,8 @@
-# Adds the sidecar to somebody else's chart under Flux (docs/GITOPS.md). These are the blocks of ../plain.yaml, which explains them.
+# Adds the sidecar to somebody else's chart under Flux (docs/HELM.md). These are the blocks of ../plain.yaml, which explains them.
 #
 # 1. Replace the registry, and every my-shop with the name of the chart's Deployment. A patch whose target is misspelt does nothing.
 # 2. Copy postRenderers into your HelmRelease, and deploy the two Services in the pods' namespace. A patch cannot add them.
-# 3. Create the encryption key as the Secret my-shop-gossip in that namespace, as in the README.
+# 3. Create the encryption key as the Secret my-shop-gossip in that namespace, as in docs/INSTALL.md.
 #
 # If the chart brings a NetworkPolicy, open the ports 46747 and 46748 between its pods. If it brings no PodDisruptionBudget, deploy
 # that of ../plain.yaml too.

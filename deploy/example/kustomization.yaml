@@ -1,4 +1,4 @@
-# Adds the sidecar to an unchanged Deployment, and sets the sidecar's image. The README shows how to do that for your application.
+# Adds the sidecar to an unchanged Deployment, and sets the sidecar's image. docs/INSTALL.md shows how to do that for your application.
 #
 #   head -c 32 /dev/urandom | base64 | kubectl create secret generic my-shop-gossip --from-file=gossip.keys=/dev/stdin
 #   kubectl apply -k deploy/example

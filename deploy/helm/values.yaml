@@ -13,7 +13,7 @@ group: ""
 namespaceOverride: ""
 
 # Adds the sidecar to a subchart that you cannot edit, where the post-renderer of docs/HELM.md cannot. Under labels, container, volumes
-# and, in a service mesh, annotations, give the path of the subchart's value, such as `labels: web.podLabels`: docs/internals/MANIFESTS.md.
+# and, in a service mesh, annotations, give the path of the subchart's value, such as `labels: web.podLabels`: docs/internals/CHART.md.
 copyTo: {}
 
 image:
@@ -48,12 +48,12 @@ securityContext:
     type: RuntimeDefault
 
 livenessProbe:
-  # Turn it off where Istio's proxy is an ordinary container: deploy/README.md.
+  # Turn it off where Istio's proxy is an ordinary container: docs/PLATFORMS.md#service-meshes.
   enabled: true
 
 readyService:
   # The ready Service, GROUP-ready, lists only ready pods. A new pod waits until it has copied the map from one of them, so a
-  # roll-out stalls instead of losing the map: docs/KUBERNETES.md. The pod also waits for DNS, so a DaemonSet that DNS or the network
+  # roll-out stalls instead of losing the map: docs/PROMISES.md. The pod also waits for DNS, so a DaemonSet that DNS or the network
   # itself needs must set settings.READY_TIMEOUT.
   enabled: true
 
@@ -74,7 +74,7 @@ encryption:
   # The name of a Secret whose entry gossip.keys holds the output of `gossip-sidecar keygen`. If empty, the name is GROUP-gossip.
   # The chart never creates this Secret.
   existingSecret: ""
-  # The modes accept and send are steps for turning encryption on or off in a running group: docs/ENCRYPTION.md.
+  # The modes accept and send are steps for turning encryption on or off in a running group: docs/internals/CHART.md#without-a-key.
   mode: require
 
 token:
@@ -84,7 +84,7 @@ token:
   existingReadSecret: ""
 
 snapshots:
-  # Saves the map to an emptyDir in each pod, or to the claim below. docs/SNAPSHOTS.md says which failures each volume survives.
+  # Saves the map to an emptyDir in each pod, or to the claim below. docs/PROMISES.md says which failures each volume survives.
   enabled: false
   claim:
     # One PersistentVolumeClaim for all pods. Name an existing claim, or let the chart create GROUP-gossip, which neither `helm
@@ -100,7 +100,7 @@ snapshots:
 #   - {configMap: my-shop-flags, prefix: flags/}
 defaults: []
 
-# Key prefixes, such as [flags/]. Each write and deletion under them is logged with the old and new value: docs/OPERATIONS.md.
+# Key prefixes, such as [flags/]. Each write and deletion under them is logged with the old and new value: examples/README.md.
 logChanges: []
 
 # Folders that hold the keys under a prefix as files. Your container mounts the volume gossip-mirror, or gossip-mirror-NAME:
@@ -112,7 +112,7 @@ logChanges: []
 #     settle: 50ms         # how long to wait for further changes; at most 30s
 #     plainFiles: true     # for programs that cannot handle symbolic links
 #     fileMode: "0644"     # by default the runtime's umask decides
-#     reload: {url: "http://localhost:9090/-/reload", process: nginx, signal: HUP}    # either or both: docs/HELM.md
+#     reload: {url: "http://localhost:9090/-/reload", process: nginx, signal: HUP}    # either or both: docs/internals/CHART.md
 #     runAsUser: 101       # the user of that process; otherwise the mirror is not allowed to signal it
 mirror: []
 
@@ -135,7 +135,7 @@ clusterDomain: cluster.local
 monitoring:
   # Creates a PodMonitor for the Prometheus operator. Install the alerts separately, once per cluster, from deploy/monitoring.
   podMonitor: false
-  # The labels by which your Prometheus selects the PodMonitor. kube-prometheus-stack needs `release`: docs/METRICS.md.
+  # The labels by which your Prometheus selects the PodMonitor. kube-prometheus-stack needs `release`: docs/OPERATIONS.md#alerts.
   labels: {}
 
 networkPolicy:
@@ -160,5 +160,5 @@ helmTest:
   # securityContext here replaces the pod's, which otherwise has the user, group and seccomp profile of securityContext above.
   podSpec: {}
 
-# Any other setting of docs/SETTINGS.md, such as `TOMBSTONE_TTL: 1h`.
+# Any other setting of `gossip-sidecar help settings`, such as `TOMBSTONE_TTL: 1h`.
 settings: {}

@@ -4,7 +4,7 @@
 #   sed s/GROUP/my-shop/ deploy/injection/group.yaml | kubectl apply -n NAMESPACE -f -
 #
 # If a NetworkPolicy of yours already restricts these pods, let them reach each other on 46747 and 46748: see
-# docs/KUBERNETES.md#the-network-policy.
+# docs/INSTALL.md#network-policies.
 #
 # Deleting the Deployment leaves these objects and the key behind. To delete them:
 #

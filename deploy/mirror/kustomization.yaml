@@ -7,8 +7,8 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# Mount the volume in your own container, as docs/KUBERNETES.md shows. ../README.md has the patches for another prefix, and for
-# telling your program to reload, by an HTTP request or a signal.
+# Mount the volume in your own container, as docs/RECIPES.md#keys-as-files shows. examples/README.md has the patches for another
+# prefix, and for telling your program to reload, by an HTTP request or a signal.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -1,6 +1,6 @@
 # For the Prometheus operator. Scrapes every container named gossip-sidecar on the port named `health`. That port serves
 # /metrics, /healthz and /readyz, but not the map.
-# kube-prometheus-stack ignores this object unless you add its label `release`: see docs/METRICS.md.
+# kube-prometheus-stack ignores this object unless you add its label `release`: see docs/OPERATIONS.md#alerts.
 #
 # Without the operator, add these annotations to the pod template. Prometheus must be configured to discover pods by annotations, as
 # it is in its Helm chart:

@@ -1,11 +1,11 @@
 # Gives no node a second pod of a workload until every node has one. For Deployments and StatefulSets; list it after ../sidecar. It
-# does not set `replicas`: docs/EDGE.md does that.
+# does not set `replicas`: docs/INSTALL.md does that.
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # A node counts even while it is down or cordoned, so that a drain does not leave two copies of the map on one node. The drained pod
 # stays Pending instead. Kubernetes cannot tell such a node from one that is tainted for good, as a control plane often is. So with more
-# replicas than usable nodes, exclude that node by the patch in docs/EDGE.md, or a pod stays Pending for ever.
+# replicas than usable nodes, exclude that node by the patch in docs/INSTALL.md, or a pod stays Pending for ever.
 #
 # Like any topologySpreadConstraint, this one turns off the scheduler's own spreading over zones.
 apiVersion: kustomize.config.k8s.io/v1alpha1

@@ -1,6 +1,5 @@
 # Adds the sidecar to your Deployment, with its two Services and a preference for a node for each pod. It adds no NetworkPolicy, so yours
-# work as before. List it in a kustomization of its own, around your application's, as the README shows. docs/KUBERNETES.md shows how
-# to change settings.
+# work as before. List it in a kustomization of its own, around your application's, as docs/INSTALL.md shows.
 #
 # For a Deployment `shop`, create the encryption key first, with a different key in each namespace:
 #
@@ -9,10 +8,11 @@
 #   kubectl rollout status deployment/shop
 #   kubectl exec deployment/shop -c gossip-sidecar -- /gossip-sidecar check
 #
-# A group that already runs without a key needs three roll-outs: see "Give a running group a key" in CHANGELOG.md.
+# A group that already runs without a key needs three roll-outs: see CHANGELOG.md#give-a-running-group-a-key.
 #
 # The added objects take their namespace and their names from the Deployment. The Deployment's name becomes part of a Service's
-# name, so it must begin with a letter, and have no dot and at most 56 characters. ../README.md has a patch for other names.
+# name, so it must begin with a letter, and have no dot and at most 56 characters. For other names, see
+# docs/internals/MANIFESTS.md#other-names-for-the-services.
 #   the Services         shop-gossip and shop-ready, both headless
 #   the label            gossip-sidecar/group: shop, added to the pods. The added objects select pods by this label. Your own labels
 #                        and the Deployment's immutable spec.selector stay unchanged.
@@ -29,7 +29,7 @@
 #   list ../only-labelled first.
 #   The sidecar serves HTTP on port 4747, not 80. The containers of a pod share their ports, and the sidecar starts first, so an
 #   application that listens on port 80 would crash-loop. ../internal/install/sidecar.yaml says how to change the port.
-#   If you remove a component, `kubectl apply -k` does not delete the objects that the component added: see docs/KUBERNETES.md.
+#   If you remove a component, `kubectl apply -k` does not delete the objects that the component added: docs/INSTALL.md#remove-it.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

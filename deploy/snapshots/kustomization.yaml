@@ -8,8 +8,8 @@
 #
 # An emptyDir is deleted with its pod. So the map is lost if you scale to zero, if all nodes shut down gracefully, or if all nodes
 # stay off for so long that Kubernetes evicts the pods. To keep the map in these cases, use ./claim or ./node.
-# With an emptyDir, `kubectl drain` needs --delete-emptydir-data, and the Cluster Autoscaler an annotation. docs/SNAPSHOTS.md has the
-# details.
+# With an emptyDir, `kubectl drain` needs --delete-emptydir-data, and the Cluster Autoscaler an annotation. See
+# docs/PLATFORMS.md#autoscalers-and-argo-rollouts.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -3,7 +3,7 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# A dead node's pod is then never replaced: see docs/EDGE.md.
+# A dead node's pod is then never replaced: see docs/OPERATIONS.md#when-a-node-dies.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

@@ -232,7 +232,7 @@ class Group:
 
     def create_key(self, secret=None):
         """With the README's command. By default the Secret has the name of the gossip Service."""
-        self.shell(block("README.md", "secret generic my-shop-gossip").replace("my-shop-gossip", secret or self.service))
+        self.shell(block("docs/INSTALL.md", "secret generic my-shop-gossip").replace("my-shop-gossip", secret or self.service))
 
     def apply(self, *flags, source="--kustomize=."):
         self.kubectl("apply", source, *flags)

@@ -36,7 +36,7 @@ class Component:
         group.check_out()
         group.list_components(*replacements_of(self.path))
 
-        patch = block("docs/ENCRYPTION.md", "value: accept").replace("accept", mode)
+        patch = block("docs/internals/MANIFESTS.md", "value: accept").replace("accept", mode)
         group.customize(patches=[] if mode == "require" else yaml.safe_load(patch))
 
     def allow_peers(self, group):

@@ -16,7 +16,7 @@ from harness.report import check, eventually
 from harness.sidecar import Endpoint
 from pod import IMAGE, docker, fact, group, log_of, lone_pod, network_of
 
-DEVELOPMENT = (ROOT / "docs/DEVELOPMENT.md").read_text()
+DEVELOPMENT = (ROOT / "examples/README.md").read_text()
 
 MAX_RELEASED_IMAGE_BYTES = 2_400_000
 MAX_IDLE_KIB = 320
@@ -132,12 +132,12 @@ def check_compose(run):
 
 
 def documented_services(first_line):
-    """The services of the YAML block in docs/DEVELOPMENT.md that begins with this comment."""
-    return yaml.safe_load(block("docs/DEVELOPMENT.md", f"# {first_line}\n"))["services"]
+    """The services of the YAML block in examples/README.md that begins with this comment."""
+    return yaml.safe_load(block("examples/README.md", f"# {first_line}\n"))["services"]
 
 
 def test_dev_in_compose():
-    """Starts the services of docs/DEVELOPMENT.md. The application writes once, by the sidecar's name."""
+    """Starts the services of examples/README.md. The application writes once, by the sidecar's name."""
     services = documented_services("compose.yaml")
     is_built = f"docker build -f Dockerfile.scratch -t {services['sidecar']['image']} ." in DEVELOPMENT
     check(is_built, "dev in Compose: the page builds the image that it runs")

@@ -66,9 +66,9 @@ def check_key_rotation(folder, form, content):
     paste(folder, "kubectl create secret generic my-shop-gossip --from-file=gossip.keys=first --dry-run=client -o yaml >secret")
     [old] = keys_of_new_pod(folder)
 
-    preparation = block("docs/ENCRYPTION.md", "change()")
+    preparation = block("docs/OPERATIONS.md", "change()")
     [function] = [line for line in preparation.splitlines() if line.startswith("change()")]
-    *steps, _ = block("docs/ENCRYPTION.md", "&& change").splitlines()
+    *steps, _ = block("docs/OPERATIONS.md", "&& change").splitlines()
     paste(folder, preparation)
 
     found = []
@@ -83,7 +83,7 @@ def check_key_rotation(folder, form, content):
 
 def check_token_rotation(folder):
     """A client reads each step's file before the sidecar does. In another pod, a client may still have the step before."""
-    steps = block("docs/SETTINGS.md", "new-token").split("\n\n")
+    steps = block("docs/API.md", "new-token").split("\n\n")
     files = [folder / f"tokens-{number}" for number in range(len(steps) + 1)]
     for file, text in zip(files, ["old-token-0123456789abcdef\n", *steps]):
         file.write_text(text)

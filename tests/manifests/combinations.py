@@ -29,14 +29,14 @@ BINARY = sys.argv[1]
 APPLICATION = yaml.safe_load((ROOT / "deploy/example/deployment.yaml").read_text())
 APPLICATION["metadata"]["labels"] = {"gossip-sidecar/role": "main"}
 
-README = block("README.md", "components:")
+README = CLUSTER_INSTALL
 KUSTOMIZATIONS = [it for page in PAGES for it in blocks(page, "yaml") if re.search(r"deploy/sidecar\n(.*\n)*images:", it)]
 PATCHES = [it for it in patch_blocks() if "kind: DaemonSet" not in it]
-LARGER_MAP, DEFAULTS = (block("docs/KUBERNETES.md", words) for words in ["MAX_STORE_BYTES", "DEFAULTS_DIR"])
+LARGER_MAP, DEFAULTS = (block("docs/INSTALL.md", words) for words in ["MAX_STORE_BYTES", "DEFAULTS_DIR"])
 
 # One patch renames the group's Services, and this one replaces them with those of another group.
-JOIN = block("deploy/README.md", "gossip-sidecar/service: my-shop-gossip")
-RENAME = block("deploy/README.md", "my-shop-v2-gossip")
+JOIN = block("docs/internals/MANIFESTS.md", "gossip-sidecar/service: my-shop-gossip")
+RENAME = block("docs/internals/MANIFESTS.md", "my-shop-v2-gossip")
 
 REMOVED = object()
 
@@ -85,14 +85,14 @@ def test_each_kustomization_ends_with_its_patches():
 
 
 def test_a_patch_under_another_key_fails():
-    for kustomization in [README, block("docs/EDGE.md", "replicas:")]:
+    for kustomization in [README, SEVERAL_NODES_INSTALL]:
         done = try_to_install(kustomization.partition("patches:\n")[0] + LARGER_MAP, APPLICATION)
         check(done.returncode != 0, "without the line `patches:`, a pasted patch fails the build", done.stdout)
 
 
 def test_patches_take_effect_together():
     """Together, the patches change exactly what each changes alone. If two set one field, the last wins."""
-    switched_off = block("docs/EDGE.md", "deploy/one-per-node").replace("deploy/snapshots", "deploy/snapshots/node")
+    switched_off = SEVERAL_NODES_INSTALL.replace("deploy/snapshots", "deploy/snapshots/node")
     effective = set()
 
     for kustomization in [*KUSTOMIZATIONS, switched_off]:
@@ -126,7 +126,7 @@ def test_the_memory_limits_suffice():
     # As its comment says.
     defaults_without_limit = re.sub(r".*# delete if another patch has a higher limit\n", "", DEFAULTS)
 
-    for kustomization in [README, *(it for it in blocks("docs/EDGE.md", "yaml"))]:
+    for kustomization in [README, *(it for it in blocks("docs/INSTALL.md", "yaml"))]:
         for patches in [[LARGER_MAP], [DEFAULTS], [DEFAULTS, LARGER_MAP], [LARGER_MAP, defaults_without_limit]]:
             given, needed = mebibytes(*patches)
             check(given >= needed, f"{given} MiB cover {len(patches)} patches after …{describe(kustomization)}", f"{needed} are needed")

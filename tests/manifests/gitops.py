@@ -1,4 +1,4 @@
-"""The blocks and the advice of docs/GITOPS.md, under imitations of Flux and Argo CD. Each imitation names the source that it follows.
+"""The blocks and the advice of docs/HELM.md, under imitations of Flux and Argo CD. Each imitation names the source that it follows.
 
 Usage: tests/manifests/gitops.py    Needs PyYAML, git, kubectl or kustomize, and `.ci/install helm3`.
 The last line is the verdict: "gitops: N passed, N failed".
@@ -33,7 +33,7 @@ from harness.manifests import (
 from harness.pages import block
 from harness.report import run_tests, same, suite, tests_in
 
-PAGE = "docs/GITOPS.md"
+PAGE = "docs/HELM.md"
 NESTED = block(PAGE, "# apps/my-shop/kustomization.yaml")
 CHART = ROOT / "tests/deploy/foreign-chart"
 WAVE = "argocd.argoproj.io/sync-wave"
@@ -104,7 +104,7 @@ def test_a_nested_clone_is_committed_only_without_its_history():
 
 
 def test_folders_side_by_side_are_both_deployed():
-    install = block("README.md", "resources: [../my-shop]").replace("../gossip-sidecar", "../../gossip-sidecar")
+    install = CLUSTER_INSTALL.replace("../gossip-sidecar", "../../gossip-sidecar")
     files = application_in("apps/my-shop", workload(name="my-shop")) | {"apps/my-shop-gossip/kustomization.yaml": install}
 
     with repository(files) as top:
@@ -120,7 +120,7 @@ def test_the_nested_layout_is_deployed_once():
 
     same("both programs deploy the same", by_flux, by_argo)
 
-    readme = yaml.safe_load(block("README.md", "resources: [../my-shop]"))
+    readme = yaml.safe_load(CLUSTER_INSTALL)
     expected = kustomize(layer([workload(name="my-shop")]), layer([], ["sidecar", "budget"], images=readme["images"]))
     same("that is what the README's install gives", by_flux, expected)
 

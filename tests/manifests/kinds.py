@@ -118,7 +118,7 @@ def test_the_sidecar_of_another_kind_fails():
 
 
 def test_a_second_budget_fails_unless_it_covers_other_pods():
-    marked = OWN_BUDGET | {"metadata": OWN_BUDGET["metadata"] | yaml.safe_load(block("docs/KUBERNETES.md", "gossip-sidecar/covers"))}
+    marked = OWN_BUDGET | {"metadata": OWN_BUDGET["metadata"] | yaml.safe_load(block("docs/INSTALL.md", "gossip-sidecar/covers"))}
 
     for kind in SCHEDULED_KINDS:
         install = layer([], [SIDECAR_FOR[kind], "budget"])

@@ -262,8 +262,8 @@ def test_documented_patches_apply_to_every_kind():
 
 
 def test_the_components_come_from_a_git_url():
-    [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "docs/KUBERNETES.md").read_text())
-    components = ["only-labelled", *re.findall(r"/deploy/(\S+)", block("README.md", "components:"))]
+    [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "docs/INSTALL.md").read_text())
+    components = ["only-labelled", *re.findall(r"/deploy/(\S+)", CLUSTER_INSTALL)]
     given = workload(labels={"gossip-sidecar/role": "main"})
 
     # The project may be an unpacked archive, so the test makes its own repository.
@@ -284,7 +284,7 @@ def test_the_components_come_from_a_git_url():
 
 def test_each_overlay_gets_its_own_key():
     def fields_for(name):
-        text = block("deploy/README.md", "secretGenerator:").replace("dev", name)
+        text = block("docs/internals/MANIFESTS.md", "secretGenerator:").replace("dev", name)
         return yaml.safe_load(text.replace("files: [gossip.keys]", f"literals: [gossip.keys={name}]")) | {"nameSuffix": f"-{name}"}
 
     # The components may be listed in the base or in the overlay.

@@ -11,7 +11,7 @@ from harness.manifests import kustomize, layer, pod_of, selects, settings_of
 from harness.pages import block
 from harness.report import run_tests, same, suite, tests_in
 
-README = yaml.safe_load(block("README.md", "components:"))
+README = yaml.safe_load(CLUSTER_INSTALL)
 COMPONENTS = [it.partition("/deploy/")[2] for it in README["components"]]
 
 
@@ -79,7 +79,7 @@ def test_a_move_renames_the_group_only_with_a_prefix_or_suffix():
 
 
 def test_blue_and_green_go_around_the_install():
-    patches = yaml.safe_load(block("deploy/README.md", "value: my-shop-green"))["patches"]
+    patches = yaml.safe_load(block("examples/README.md", "value: my-shop-green"))["patches"]
     base = layer([application()])
 
     same("around the install, green stays in the group", group_of(deployment(base, install(), layer(patches=patches))), "my-shop")

@@ -1,4 +1,4 @@
-"""The kustomizations of docs/EDGE.md and their components add what a small site needs, and keep what the application has.
+"""The kustomizations of docs/INSTALL.md and their components add what a small site needs, and keep what the application has.
 
 Usage: tests/manifests/sites.py    Needs PyYAML, and kubectl or kustomize.
 The last line is the verdict: "sites: N passed, N failed".
@@ -18,8 +18,8 @@ from harness.manifests import (
 from harness.pages import block
 from harness.report import check, run_tests, same, suite, tests_in
 
-SEVERAL_NODES = block("docs/EDGE.md", "deploy/one-per-node")
-ONE_NODE = block("docs/EDGE.md", "deploy/snapshots/claim")
+SEVERAL_NODES = SEVERAL_NODES_INSTALL
+ONE_NODE = ONE_NODE_INSTALL
 SWITCHED_OFF = SEVERAL_NODES.replace("deploy/snapshots", "deploy/snapshots/node")
 SITES = {"several nodes": SEVERAL_NODES, "one node": ONE_NODE, "switched off": SWITCHED_OFF}
 
@@ -121,7 +121,7 @@ def test_the_commented_patch_keeps_the_pods_off_the_control_plane():
 
 
 def test_no_two_groups_share_a_folder():
-    [made] = re.findall(r"install -d .* (/\S+)", block("docs/EDGE.md", "install -d"))
+    [made] = re.findall(r"install -d .* (/\S+)", block("docs/INSTALL.md", "install -d"))
     volume_names = set()
 
     # The last two would have one name if hyphens joined its parts.

@@ -173,7 +173,7 @@ def test_blue_and_green_share_all_but_the_groups_workloads():
     for document, name in zip(given, names, strict=True):
         document["spec"]["selector"] = {"matchLabels": {"app": name}}
 
-    [patch] = yaml.safe_load(block("deploy/README.md", "value: my-shop-green"))["patches"]
+    [patch] = yaml.safe_load(block("examples/README.md", "value: my-shop-green"))["patches"]
     patches = [yaml.safe_load(yaml.safe_dump(patch).replace("my-shop", name)) for name in names]
     base = layer([*given, *BYSTANDERS], [*INSTALL, "budget"])
     plain, green = render(base), render(base, layer(patches=patches))

@@ -134,7 +134,7 @@ cp "$root/k8s-deploy.yaml" .
 eval "$(sed -n 's/ | kubectl apply -f -$//p' "$root/docs/MINIMAL.md")" | grep ' image: ' >>"$scratch/rendered.yaml"
 
 # The image for development is named by the page's compose.yaml.
-grep -h ' image: gossip-sidecar:' "$root/docs/DEVELOPMENT.md" >>"$scratch/rendered.yaml"
+grep -h ' image: gossip-sidecar:' "$root/examples/README.md" >>"$scratch/rendered.yaml"
 
 (source "$scratch/blocks/README.md.sh") </dev/null >/dev/null 2>&1
 key_bytes=$(sed -n 's/^  gossip.keys: //p' secret.yaml | base64 --decode | wc -c)
@@ -160,7 +160,7 @@ cat >"$KUBECONFIG" <<END
 contexts: [{name: north, context: {cluster: up}}, {name: offline, context: {cluster: down}}, {name: south, context: {cluster: up}}]
 clusters: [{name: up, cluster: {server: '${url[1]}'}}, {name: down, cluster: {server: 'http://$net.4:8081'}}]
 END
-eval "$(sed -n '/^in_every_cluster() {/,/^}/p' "$root/docs/EDGE.md")"
+eval "$(sed -n '/^in_every_cluster() {/,/^}/p' "$root/docs/INSTALL.md")"
 same "$(put_text 1 sign open)" 201 "the sites that are online have a key"
 answers=$(in_every_cluster get sign)
 same $? 1 "in_every_cluster fails if a site is offline"

@@ -254,7 +254,7 @@ if merged:
 # `check` reports a limit that is too low, so a setting that the manual suggests has to come with its memory.
 # Each limit covers snapshots and the patches further down the page.
 pasted = "resources: [../example]\ncomponents: [../snapshots]\npatches:\n"
-for block in reversed(re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "docs/KUBERNETES.md").read_text(), re.DOTALL | re.MULTILINE)):
+for block in reversed(re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL | re.MULTILINE)):
     pasted += block
     with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
         Path(folder, "kustomization.yaml").write_text(pasted)

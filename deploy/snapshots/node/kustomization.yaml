@@ -1,6 +1,6 @@
 # Saves the map in a folder of each node, /var/lib/gossip-sidecar/NAMESPACE/GROUP, so that the map survives an orderly shutdown of all
-# nodes. List it in place of deploy/snapshots, after ../../one-per-node, which only a DaemonSet does without. docs/EDGE.md has the
-# steps, the first of which makes the folders.
+# nodes. List it in place of deploy/snapshots, after ../../one-per-node, which only a DaemonSet does without. First make the
+# folders: docs/INSTALL.md#two-or-three-nodes.
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #

@@ -8,7 +8,7 @@ import yaml
 from case import case
 from cases.changes import await_fresh_answer
 from cases.existing_workloads import JOB, add_to_application, check_budget_is_refused
-from cases.installations import follow_readme, label_pods, write_blue_and_green
+from cases.installations import follow_manual, label_pods, write_blue_and_green
 from cases.surroundings import end_job_with_groups_label
 from group import addresses, parse_export
 from harness import ROOT
@@ -30,7 +30,7 @@ def write_application(group):
         return document
 
     group.start_new_pods_at_once()
-    roles = re.findall(r"gossip-sidecar/role: \w+", (ROOT / "README.md").read_text())
+    roles = re.findall(r"gossip-sidecar/role: \w+", (ROOT / "docs/INSTALL.md").read_text())
     sharers = [deployment(name, REPLICAS[name], yaml.safe_load(role)) for name, role in zip(REPLICAS, roles, strict=True)]
 
     database = deployment("database", 1, {"app": "database"})
@@ -51,8 +51,8 @@ def prepare(group):
     """Starts the database without the components, and writes the README's kustomization. Returns the database's state."""
     group.create(write_application(group))
 
-    follow_readme(group)
-    [first] = re.findall(r"List `(\S+)` first", (ROOT / "README.md").read_text())
+    follow_manual(group)
+    [first] = re.findall(r"List `(\S+)` first", (ROOT / "docs/INSTALL.md").read_text())
     group.customize(components=[first, *group.read("kustomization.yaml")["components"]])
 
     group.kubectl("rollout", "status", "deployment/database")
@@ -71,7 +71,7 @@ def await_both(group, suffix=""):
 
 
 def install(group):
-    group.paste(block("README.md", "kubectl apply -k"))
+    group.paste(block("docs/INSTALL.md", "kubectl apply -k"))
     await_both(group)
     group.set_landmark()
 
@@ -105,7 +105,7 @@ def give_database_a_budget(group):
     add_to_application(group, budget)
     check_budget_is_refused(group)
 
-    budget["metadata"] |= yaml_block("docs/KUBERNETES.md", "gossip-sidecar/covers")
+    budget["metadata"] |= yaml_block("docs/INSTALL.md", "gossip-sidecar/covers")
     add_to_application(group, budget)
 
 
@@ -163,7 +163,7 @@ def check_shared_budget(group):
 
 
 def check_removal(group):
-    group.paste(block("docs/KUBERNETES.md", "kubectl delete service"))
+    group.paste(block("docs/INSTALL.md", "kubectl delete service"))
     await_both(group)
 
     remains = [line for line in group.kubectl("get", "pods,services,pdb", "--output=yaml").splitlines() if "gossip" in line]
@@ -234,8 +234,8 @@ def both_deployments_change_their_colour(group):
     await_both(group, "-blue")
     group.set_landmark()
 
-    group.paste(block("deploy/README.md", "kubectl apply -k green"))
-    group.shell(block("deploy/README.md", "kubectl delete deployment my-shop-blue").replace("my-shop-blue", "my-shop-blue my-worker-blue"))
+    group.paste(block("examples/README.md", "kubectl apply -k green"))
+    group.shell(block("examples/README.md", "kubectl delete deployment my-shop-blue").replace("my-shop-blue", "my-shop-blue my-worker-blue"))
     await_both(group, "-green")
 
     group.check_health("blue has become green")

@@ -53,7 +53,7 @@ def install(group, *edits, patches=()):
     for edit in [*edits, restrict]:
         group.edit(edit)
     group.set_replicas(2)
-    group.write("kustomization.yaml", yaml_block("README.md", "components:") | {"patches": list(patches)})
+    group.write("kustomization.yaml", yaml.safe_load(CLUSTER_INSTALL) | {"patches": list(patches)})
     group.add_component("backup")
     group.apply()
 
@@ -147,7 +147,7 @@ def check_removal(group):
         return group.kubectl("get", "cronjobs,jobs,pvc", "--output=name").split()
 
     steps = ["delete cronjob", "delete secret", "delete pvc -l"]
-    removal, key_deletion, backup_deletion = [block("docs/KUBERNETES.md", words) for words in steps]
+    removal, key_deletion, backup_deletion = [block("docs/INSTALL.md", words) for words in steps]
 
     group.paste(removal + key_deletion)
     until("only the backups to be left", lambda: remains() == [f"persistentvolumeclaim/{CRONJOB}"], remains)
@@ -158,7 +158,7 @@ def check_removal(group):
 
 @case("backup-larger-map")
 def a_larger_map_needs_only_the_groups_patch(group):
-    [larger] = yaml_block("docs/KUBERNETES.md", "MAX_STORE_BYTES")
+    [larger] = yaml_block("docs/INSTALL.md", "MAX_STORE_BYTES")
     install(group, make_quiet, patches=[larger, {"target": {"kind": "CronJob"}, "patch": CRAMPED_BACKUP}])
 
     said, failed = fail(group, "job=my-shop-backup")

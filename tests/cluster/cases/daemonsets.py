@@ -25,7 +25,7 @@ def the_manuals_patch_for_a_daemonset_that_dns_needs(group):
     group.check("DaemonSet" in said and "READY_TIMEOUT" in said, "without the patch, the waiting pod names the cure", said)
     group.check(not writes.writers(group.namespace), "and no application has started", "one has")
 
-    group.customize(patches=yaml_block("docs/KUBERNETES.md", "READY_TIMEOUT"))
+    group.customize(patches=yaml_block("docs/PLATFORMS.md", "READY_TIMEOUT"))
     group.apply()
     group.check(not group.rack.dns.answers(), "with the patch, the application runs before DNS does")
 

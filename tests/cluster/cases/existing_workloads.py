@@ -7,7 +7,7 @@ import yaml
 from case import case
 from cases.changes import await_fresh_answer
 from cases.helm import add_values, create_chart
-from cases.installations import follow_readme
+from cases.installations import follow_manual
 from cases.surroundings import run_guest_job
 from group import addresses
 from harness.pages import block
@@ -51,13 +51,13 @@ def check_budget_is_refused(group):
 def install_with_kustomize(group):
     group.give_application_own_folder()
     add_to_application(group, *own_objects("app"))
-    kustomization = yaml_block("README.md", "components:")
+    kustomization = yaml.safe_load(CLUSTER_INSTALL)
     group.write("kustomization.yaml", kustomization)
     check_budget_is_refused(group)
 
     group.customize(components=[it for it in kustomization["components"] if not it.endswith("/budget")])
     group.add_component("allow-peers")
-    group.paste(block("README.md", "kubectl apply -k"))
+    group.paste(block("docs/INSTALL.md", "kubectl apply -k"))
 
 
 def install_with_helm(group):
@@ -143,7 +143,7 @@ def old_pods_that_still_answer_do_not_stand_in_for_the_new(group):
 
 @case("job-with-wrong-key")
 def a_job_that_the_group_refuses_fails(group):
-    follow_readme(group)
+    follow_manual(group)
     group.install()
 
     group.kubectl("create", "secret", "generic", "wrong", f"--from-literal=gossip.keys={group.sidecar('keygen')}")
@@ -156,7 +156,7 @@ def a_job_that_the_group_refuses_fails(group):
 
 @case("reinstall", dns_cache=True)
 def a_reinstall_inherits_the_map_only_while_the_last_pods_wait(group):
-    follow_readme(group)
+    follow_manual(group)
     group.install()
 
     group.kubectl("delete", "-k", ".")

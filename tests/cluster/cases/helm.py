@@ -76,7 +76,7 @@ def change_under_writers(group):
 
 
 def add_mirror(group):
-    add_values(group, yaml_block("docs/HELM.md", "mountPath: /etc/shop"))
+    add_values(group, yaml_block("docs/internals/CHART.md", "mountPath: /etc/shop"))
 
 
 @case("helm", ci=True)
@@ -137,7 +137,7 @@ def upgrade_without_a_key_and_get_one(group):
     has_policy = [bool(names_of_policies(group))]
 
     add_values(group, {"gossip-sidecar": {"encryption": {}}})
-    for step in block("docs/HELM.md", "mode=accept").splitlines():
+    for step in block("docs/internals/CHART.md", "mode=accept").splitlines():
         group.shell(step)
         group.await_roll_out()
         group.check_health(step.split()[-1])
@@ -245,7 +245,7 @@ def another_namespace_an_assigned_user_and_a_budget_of_their_own(group):
 def move(group, when, steps):
     """Runs the page's steps, after which the group must be whole, and fit for a roll-out."""
     add_values(group, {"gossip-sidecar": {"group": "my-shop"}})
-    group.shell(block("docs/HELM.md", steps))
+    group.shell(block("docs/internals/CHART.md", steps))
 
     group.await_ready_pods(3)
     group.await_roll_out()

@@ -10,11 +10,11 @@ from project import VERSION, commands_in_head, yaml_block
 from waits import until
 
 
-def follow_readme(group):
+def follow_manual(group):
     """Creates the key, and writes the README's kustomization."""
     group.create_key()
     group.give_application_own_folder()
-    group.write("kustomization.yaml", yaml_block("README.md", "components:"))
+    group.write("kustomization.yaml", yaml.safe_load(CLUSTER_INSTALL))
 
 
 @case("k8s-deploy", ci=True)
@@ -126,7 +126,7 @@ def write_blue_and_green(group):
     for colour in ["blue", "green"]:
         overlay = group.folder.parent / colour
         overlay.mkdir()
-        (overlay / "kustomization.yaml").write_text(block("deploy/README.md", "value: my-shop-green").replace("green", colour))
+        (overlay / "kustomization.yaml").write_text(block("examples/README.md", "value: my-shop-green").replace("green", colour))
 
 
 def service_uids(group):
@@ -148,10 +148,10 @@ def a_blue_green_change_keeps_the_map_and_the_services(group):
     group.await_listing()
     services = service_uids(group)
 
-    group.paste(block("deploy/README.md", "kubectl apply -k green"))
+    group.paste(block("examples/README.md", "kubectl apply -k green"))
     group.check(colours() == ["blue", "blue", "green", "green"], "both colours run", colours())
 
-    group.shell(block("deploy/README.md", "kubectl delete deployment my-shop-blue"))
+    group.shell(block("examples/README.md", "kubectl delete deployment my-shop-blue"))
     group.check(colours() == ["green", "green"], "only green is left", colours())
 
     group.check(service_uids(group) == services, f"the Services {sorted(services)} were kept", service_uids(group))
@@ -168,7 +168,7 @@ def a_second_deployment_joins_the_group(group):
         label_pods(deployment, "worker")
 
     group.edit(become_worker)
-    group.customize(patches=yaml_block("deploy/README.md", "gossip-sidecar/service: my-shop-gossip"))
+    group.customize(patches=yaml_block("docs/internals/MANIFESTS.md", "gossip-sidecar/service: my-shop-gossip"))
     group.workload = "deployment/worker"
     group.apply()
 

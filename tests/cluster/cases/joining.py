@@ -6,7 +6,7 @@ import uuid
 import logs
 from case import case
 from cases.changes import MAX_TRIES, await_fresh_answer
-from cases.installations import follow_readme
+from cases.installations import follow_manual
 from cases.surroundings import patch_sidecar
 from group import addresses, is_ready, is_terminating
 from harness.sidecar import request
@@ -102,7 +102,7 @@ def check_drains(group):
 
 def install_with_open_port(group):
     """The README's install, but the client may call from outside: by the time that `kubectl exec` reads, a late write has arrived."""
-    follow_readme(group)
+    follow_manual(group)
     patch_sidecar(group, env=[{"name": "CLIENT_BIND", "value": "0.0.0.0"}, {"name": "CLIENT_INSECURE", "value": "true"}])
     group.install()
 

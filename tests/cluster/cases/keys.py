@@ -2,7 +2,7 @@
 
 import logs
 from case import case
-from cases.installations import follow_readme
+from cases.installations import follow_manual
 from harness.pages import block
 from waits import until
 
@@ -19,7 +19,7 @@ def stopped_with_old_key(group, name):
 
 @case("key-deleted")
 def the_manuals_cure_for_a_deleted_secret(group):
-    follow_readme(group)
+    follow_manual(group)
     group.install()
     old_pods = {pod["metadata"]["name"] for pod in group.pods()}
 
@@ -45,14 +45,14 @@ def the_manuals_cure_for_a_deleted_secret(group):
 
 @case("key-rotation")
 def the_manuals_rotation_of_a_key_without_a_final_newline(group):
-    follow_readme(group)
+    follow_manual(group)
     key = group.shell("head -c 32 /dev/urandom | base64").strip()
     group.create({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "my-shop-gossip"}, "stringData": {"gossip.keys": key}})
     group.install()
 
-    preparation = block("docs/ENCRYPTION.md", "change()")
+    preparation = block("docs/OPERATIONS.md", "change()")
     [function] = [line for line in preparation.splitlines() if line.startswith("change()")]
-    *steps, clean_up = block("docs/ENCRYPTION.md", "&& change").splitlines()
+    *steps, clean_up = block("docs/OPERATIONS.md", "&& change").splitlines()
     seen = fingerprints(group)
 
     def all_have_the_next_keys():

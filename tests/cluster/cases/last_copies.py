@@ -27,7 +27,7 @@ def install_on_one_node(group, replicas):
     group.create_key()
     group.set_replicas(replicas)
     group.give_application_own_folder()
-    group.write("kustomization.yaml", yaml_block("README.md", "components:"))
+    group.write("kustomization.yaml", yaml.safe_load(CLUSTER_INSTALL))
 
     group.kubectl("cordon", group.rack.nodes[1].name)
     group.install()

@@ -61,9 +61,9 @@ def change_key(group):
         names = [pod["metadata"]["name"] for pod in group.pods()]
         return [sum("GOSSIP_KEY_FILE has changed" in line for line in logs.lines(group.namespace, name)) for name in names]
 
-    preparation = block("docs/ENCRYPTION.md", "change()").replace("my-shop-gossip", "your-app-gossip")
+    preparation = block("docs/OPERATIONS.md", "change()").replace("my-shop-gossip", "your-app-gossip")
     [function] = [line for line in preparation.splitlines() if line.startswith("change()")]
-    *steps, clean_up = block("docs/ENCRYPTION.md", "&& change").splitlines()
+    *steps, clean_up = block("docs/OPERATIONS.md", "&& change").splitlines()
 
     group.paste(preparation)
     for number, step in enumerate(steps, 1):

@@ -5,7 +5,7 @@ import re
 import yaml
 from case import case
 from cases.applications import run_on_schedule, supplied_job
-from cases.installations import follow_readme
+from cases.installations import follow_manual
 from cases.snapshots import provide_volume
 from group import parse_export
 from harness import ROOT
@@ -36,8 +36,8 @@ def paste_four_steps(group, name):
     group.workload = f"deployment/{name}"
     group.apply(source="--kustomize=../my-shop")
 
-    (group.folder / "kustomization.yaml").write_text(block("README.md", "components:"))
-    steps = "".join(block("README.md", words) for words in STEPS)
+    (group.folder / "kustomization.yaml").write_text(CLUSTER_INSTALL)
+    steps = "".join(block("docs/INSTALL.md", words) for words in STEPS)
     said = group.paste(MOCK_DOCKER + for_name(name, steps))
 
     readers = re.findall(r"^hello\s+from (\S+)$", said, re.MULTILINE)
@@ -51,7 +51,7 @@ def paste_four_steps(group, name):
 @case("readme", ci=True, dns_cache=True)
 def the_four_steps_for_a_lone_deployment_file(group):
     group.give_application_own_folder()
-    [line] = re.findall(r"with the line `(.*?)`", (ROOT / "README.md").read_text())
+    [line] = re.findall(r"with the line `(.*?)`", (ROOT / "docs/INSTALL.md").read_text())
     (group.folder / "../my-shop/kustomization.yaml").write_text(line)
 
     paste_four_steps(group, "my-shop")
@@ -87,12 +87,12 @@ def the_four_steps_for_an_overlay_and_a_job_of_the_deployed_name(group):
 @case("readme-move")
 def a_running_group_that_keeps_its_name_moves_to_its_own_folder(group):
     group.create_key()
-    group.customize(components=yaml_block("README.md", "components:")["components"])
+    group.customize(components=yaml.safe_load(CLUSTER_INSTALL)["components"])
     group.install()
     uids = {pod["metadata"]["uid"] for pod in group.pods()}
 
     group.give_application_own_folder()
-    said = group.paste(block("deploy/README.md", "kubectl kustomize"))
+    said = group.paste(block("docs/internals/MANIFESTS.md", "kubectl kustomize"))
     names = {line.split()[-1] for line in said.splitlines()[1:]}
     group.check(names == {"my-shop"}, "the manual's commands show one name", said)
 
@@ -102,7 +102,7 @@ def a_running_group_that_keeps_its_name_moves_to_its_own_folder(group):
 
 @case("readme-failing-apply")
 def the_manuals_cures_for_an_apply_that_fails(group):
-    follow_readme(group)
+    follow_manual(group)
     job, _, program = supplied_job(group)
     group.write("job.yaml", job)
     group.customize(resources=["../my-shop", "job.yaml"])
@@ -135,14 +135,14 @@ def the_removal_leaves_the_export_and_the_application(group):
         return set(group.kubectl("get", "all,secrets,pvc,pdb,networkpolicies", "--output=name").split())
 
     provide_volume(group)
-    follow_readme(group)
+    follow_manual(group)
     group.add_component("allow-peers")
     group.add_component("snapshots/claim")
     group.install()
     run_on_schedule(group, supplied_job(group)[0])
 
-    page = (ROOT / "docs/KUBERNETES.md").read_text().partition("## Remove it")[2]
-    export, removal, last_step, *_ = [it for it in blocks("docs/KUBERNETES.md", "sh") if it in page]
+    page = (ROOT / "docs/INSTALL.md").read_text().partition("## Remove it")[2]
+    export, removal, last_step, *_ = [it for it in blocks("docs/INSTALL.md", "sh") if it in page]
 
     group.paste(export)
     exported = parse_export(max(group.folder.parent.glob("last-map-*.ndjson")).read_text())

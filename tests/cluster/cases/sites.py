@@ -1,4 +1,4 @@
-"""The sites of docs/EDGE.md, installed with the page's kustomizations, go through each row of its table "What a site survives"."""
+"""The sites of docs/INSTALL.md, installed with the page's kustomizations, go through each row of its table "What a site survives"."""
 
 import contextlib
 import os
@@ -45,9 +45,9 @@ IMPATIENT_TOLERATIONS = [
 def write_pages_kustomization(group):
     node_count = len(group.rack.nodes)
     if node_count == 1:
-        text = block("docs/EDGE.md", "deploy/snapshots/claim")
+        text = ONE_NODE_INSTALL
     else:
-        text = block("docs/EDGE.md", "deploy/one-per-node").replace("count: 2", f"count: {node_count}")
+        text = SEVERAL_NODES_INSTALL.replace("count: 2", f"count: {node_count}")
 
     (group.folder / "kustomization.yaml").write_text(text)
 
@@ -73,7 +73,7 @@ def has_folders(group):
 
 
 def make_folder(group, node):
-    command = block("docs/EDGE.md", "install -d").replace("/var/lib/gossip-sidecar/shop/my-shop", pages_folder(group))
+    command = block("docs/INSTALL.md", "install -d").replace("/var/lib/gossip-sidecar/shop/my-shop", pages_folder(group))
     node.run("sh", "-c", command.removeprefix("sudo "))
 
 
@@ -406,7 +406,7 @@ def a_site_of_one_node(group):
 def remove_folders_and_install_again(group):
     old_writers = writers(group)
     group.scale(0)
-    group.shell(block("docs/KUBERNETES.md", "my-shop-gossip-node").replace(".shop.", f".{group.namespace}."))
+    group.shell(block("docs/INSTALL.md", "my-shop-gossip-node").replace(".shop.", f".{group.namespace}."))
 
     for node in group.rack.nodes:
         node.run("rm", "-r", pages_folder(group))

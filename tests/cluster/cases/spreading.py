@@ -1,4 +1,4 @@
-"""The block of docs/EDGE.md on two workers, beside a control plane that is tainted and so runs none of the pods."""
+"""The block of docs/INSTALL.md on two workers, beside a control plane that is tainted and so runs none of the pods."""
 
 import re
 
@@ -22,7 +22,7 @@ def prepare_site(group):
 
 
 def write_block(group, replicas):
-    text = block("docs/EDGE.md", "deploy/one-per-node").replace("count: 2", f"count: {replicas}")
+    text = SEVERAL_NODES_INSTALL.replace("count: 2", f"count: {replicas}")
     (group.folder / "kustomization.yaml").write_text(text)
 
 

@@ -25,7 +25,7 @@ PROMETHEUS_PORT = 9090
 
 def patch_sidecar(group, **fields):
     """Patches the sidecar's container in the way that the manual shows."""
-    patch = yaml_block("docs/KUBERNETES.md", "MAX_STORE_BYTES")[0]
+    patch = yaml_block("docs/INSTALL.md", "MAX_STORE_BYTES")[0]
     body = yaml.safe_load(patch["patch"])
     body["spec"]["template"]["spec"]["initContainers"] = [{"name": "gossip-sidecar", **fields}]
     group.customize(patches=[patch | {"patch": yaml.safe_dump(body)}])
@@ -114,7 +114,7 @@ def inject_mock_mesh(group, annotations):
 def a_roll_out_in_a_mesh(group, annotations):
     group.add_component("mesh")
     if annotations == ISTIO:
-        group.customize(patches=yaml_block("deploy/README.md", "livenessProbe: null"))
+        group.customize(patches=yaml_block("docs/PLATFORMS.md", "livenessProbe: null"))
     inject_mock_mesh(group, annotations)
     group.install()
 
@@ -140,7 +140,7 @@ def istio_and_an_init_container_that_takes_its_time(group):
     group.check(any(f":{ISTIO_PROBE_PORT}/" in it for it in failures), "without the cure the probe of the proxy restarts it", failures)
 
     group.kubectl("delete", group.workload, "--cascade=foreground")
-    group.customize(patches=yaml_block("deploy/README.md", "livenessProbe: null"))
+    group.customize(patches=yaml_block("docs/PLATFORMS.md", "livenessProbe: null"))
     inject_mock_mesh(group, ISTIO)
     group.kubectl("apply", "-k", ".")
 
@@ -261,7 +261,7 @@ def a_user_that_the_cluster_assigns(group):
 
     group.add_component("snapshots")
     add_mirror(group)
-    group.customize(patches=yaml.safe_load(block("deploy/README.md", "runAsUser: null").replace("# - ", "- ")))
+    group.customize(patches=yaml.safe_load(block("docs/PLATFORMS.md", "runAsUser: null").replace("# - ", "- ")))
     group.install()
 
     contexts = [it.get("securityContext", {}) for it in group.pods()[0]["spec"]["initContainers"]]
@@ -279,7 +279,7 @@ def a_name_with_a_dot(group):
     refusal = group.try_kubectl("apply", "-k", ".", "--dry-run=server").stderr
     group.check("a DNS-1035 label must consist of" in refusal, "without the cure the Service is refused", refusal)
 
-    group.customize(patches=yaml_block("deploy/README.md", "my-shop-v2-gossip"))
+    group.customize(patches=yaml_block("docs/internals/MANIFESTS.md", "my-shop-v2-gossip"))
     group.install()
     group.check_health("with the cure")
 
@@ -299,7 +299,7 @@ def the_manuals_patch_on_a_statefulset(group):
     group.edit(lambda deployment, _: deployment.update(kind="StatefulSet"))
     group.workload = "statefulset/my-shop"
     group.list_components("statefulset/sidecar", "budget")
-    group.customize(patches=yaml_block("docs/KUBERNETES.md", "DEFAULTS_DIR"))
+    group.customize(patches=yaml_block("docs/INSTALL.md", "DEFAULTS_DIR"))
     group.kubectl("create", "configmap", "my-shop-flags", "--from-literal=new-shop=off")
     group.install()
 

@@ -1,0 +1,104 @@
+#!/usr/bin/env bash
+# Visits a group in each of the named kubectl contexts, and prints "CONTEXT: ok …" or "CONTEXT: FAILED …". Exits with 1 if any has failed.
+#
+# Usage: in_every_cluster.sh GROUP CONTEXT...                  looks for problems, a lost map, and backups that fail
+#        in_every_cluster.sh GROUP CONTEXT... -- COMMAND...    runs a command of the sidecar in a ready pod
+#
+# The group is looked for in the namespace of each context.
+set -uo pipefail
+
+at_site() { kubectl --context "$context" --request-timeout=10s "$@"; }
+
+fail() {
+    echo "$*" >&2
+    return 1
+}
+
+# A pod on a dead node still looks `Running`, and a pod that is being deleted can still be ready.
+ready_pod() {
+    local columns='name:.metadata.name,ready:.status.conditions[?(@.type=="Ready")].status,deleted:.metadata.deletionTimestamp' pods
+
+    pods=$(at_site get pods -l "gossip-sidecar/group=$group" --no-headers -o "custom-columns=$columns") || return
+    awk '$2 == "True" && $3 == "<none>" { print $1; found = 1; exit } END { exit !found }' <<<"$pods" || fail "no pod of $group is ready"
+}
+
+sidecar() {
+    local pod
+    pod=$(ready_pod) && at_site exec "$pod" -c gossip-sidecar -- /gossip-sidecar "$@"
+}
+
+# For a day, `check` notes that the map began empty. That does not fail it, since the group may be new.
+check_pods() {
+    local said status
+    said=$(sidecar check --service "$group-gossip" 2>&1)
+    status=$?
+
+    echo "$said"
+    [[ $status = 0 && $said != *'the map began empty'* ]]
+}
+
+check_last_backup() {
+    local state is_suspended scheduled succeeded
+    state=$(at_site get cronjob "$group-gossip-backup" \
+        -o 'jsonpath={.spec.suspend},{.status.lastScheduleTime},{.status.lastSuccessfulTime}') || return
+    IFS=, read -r is_suspended scheduled succeeded <<<"$state"
+
+    if [ -z "$succeeded" ]; then
+        fail "no backup has ever succeeded"
+    elif [ "$is_suspended" = true ]; then
+        fail "the backups are suspended; the last is of $succeeded"
+    elif [[ $succeeded < $scheduled ]]; then
+        fail "the backup of $scheduled has failed, or is still running; the last is of $succeeded"
+    else
+        echo "the last backup is of $succeeded"
+    fi
+}
+
+# Each backup names the lost maps that are not restored yet, so this outlasts that day, and any rollout.
+check_lost_maps() {
+    local pods newest log
+    pods=$(at_site get pods -l "gossip-sidecar/guest-of=$group" --field-selector status.phase=Succeeded \
+        --sort-by .metadata.creationTimestamp --no-headers -o 'custom-columns=name:.metadata.name,container:.spec.containers[0].name') || return
+
+    newest=$(awk '$2 == "keep" { name = $1 } END { print name }' <<<"$pods")
+    [ -n "$newest" ] || return 0
+
+    log=$(at_site logs "$newest" -c keep) || return
+    ! grep 'the map was lost' <<<"$log"
+}
+
+check_site() {
+    local status=0
+    at_site get service "$group-gossip" >/dev/null || return
+
+    check_pods || status=1
+    check_last_backup || status=1
+    check_lost_maps || status=1
+    return $status
+}
+
+group=${1:-}
+shift
+contexts=()
+while [ $# -gt 0 ] && [ "$1" != -- ]; do
+    # kubectl takes an empty name for the current context.
+    [ -z "$1" ] || contexts+=("$1")
+    shift
+done
+
+# A lone `--` would start a second sidecar in the pod.
+if [ ${#contexts[@]} = 0 ] || [ $# = 1 ]; then
+    echo 'usage: in_every_cluster.sh GROUP CONTEXT... [-- COMMAND...]' >&2
+    exit 2
+fi
+
+visit=(check_site)
+[ $# = 0 ] || visit=(sidecar "${@:2}")
+
+status=0
+for context in "${contexts[@]}"; do
+    verdict=ok
+    answer=$("${visit[@]}" 2>&1) || { verdict=FAILED status=1; }
+    printf '%s: %s %s\n' "$context" "$verdict" "${answer//$'\n'/$'\n'    }"
+done
+exit $status
