@@ -77,6 +77,10 @@ check_site() {
     return $status
 }
 
+visit() {
+    if [ $# = 0 ]; then check_site; else sidecar "$@"; fi
+}
+
 group=${1:-}
 shift
 contexts=()
@@ -92,13 +96,10 @@ if [ ${#contexts[@]} = 0 ] || [ $# = 1 ]; then
     exit 2
 fi
 
-visit=(check_site)
-[ $# = 0 ] || visit=(sidecar "${@:2}")
-
 status=0
 for context in "${contexts[@]}"; do
     verdict=ok
-    answer=$("${visit[@]}" 2>&1) || { verdict=FAILED status=1; }
+    answer=$(visit "${@:2}" 2>&1) || { verdict=FAILED status=1; }
     printf '%s: %s %s\n' "$context" "$verdict" "${answer//$'\n'/$'\n'    }"
 done
 exit $status

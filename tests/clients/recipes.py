@@ -1,6 +1,6 @@
-"""The code in docs/RECIPES.md, taken from the page: against the demo, under contention, and with the programs it is written for.
+"""The code of the recipes and examples, taken from their pages: against the demo, under contention, and with the programs it is for.
 
-doc-examples.sh runs the page's `console` blocks.
+doc-examples.sh runs the pages' `console` blocks.
 
 Usage: tests/clients/recipes.py BINARY    Needs the Python of `.ci/install python-clients`, and nginx, traefik and prometheus.
 
@@ -29,7 +29,7 @@ import requests
 from harness import HANG_LIMIT_SECS, ROOT
 from harness.commands import attempt, run
 from harness.demo import running_demo
-from harness.pages import block
+from harness.pages import blocks
 from harness.report import check, eventually, same, suite
 from harness.sidecar import NET, request
 from harness.stage import Stage
@@ -40,13 +40,14 @@ sys.path.append(str(ROOT / "examples/clients"))
 from client import Client, SidecarError
 
 BINARY = Path(sys.argv[1]).resolve()
-PAGE = (ROOT / "docs/RECIPES.md").read_text()
+PAGES = ["docs/RECIPES.md", "examples/README.md"]
+TEXT = "".join((ROOT / page).read_text() for page in PAGES)
 PODS = [f"{NET}.{place}" for place in (1, 2, 3)]
 
 
 def recipe(name, replacements=None):
     """The block that begins with the comment "# NAME", with the test's addresses and paths in place of the page's."""
-    text = block("docs/RECIPES.md", f"# {name}\n")
+    [text] = [it for page in PAGES for it in blocks(page) if it.startswith(f"# {name}\n")]
     for old, new in (replacements or {}).items():
         assert old in text, f"{name} lacks {old}"
         text = text.replace(old, str(new))
@@ -107,7 +108,7 @@ class Group(Stage):
 def check_demo(stage):
     """The commands that need no other program work in a reader's shell, which has only the line that the demo prints."""
     scripts = ["offer.sh", "leads.sh", "route.sh"]
-    commands = re.findall(r"`((?:gossip-sidecar|sh) [^`]+)`", PAGE)
+    commands = re.findall(r"`((?:gossip-sidecar (?:put|del)|sh) [^`]+)`", TEXT)
 
     with running_demo(BINARY) as demo:
         for name in scripts:
@@ -217,7 +218,7 @@ def check_logins(group):
     before = group.pods[1].stat("storeBytes")
     logins.renew(second, "secret")
     eventually("log-ins: a renewal makes it active", lambda: all(logins.is_active(it, "secret") for it in clients))
-    same("log-ins: the page has a renewal's size", f"takes {group.pods[1].stat('storeBytes') - before} bytes" in PAGE, True)
+    same("log-ins: the page has a renewal's size", f"takes {group.pods[1].stat('storeBytes') - before} bytes" in TEXT, True)
     same("log-ins: neither key shows the cookie", ["secret" in str(it) for it in first.entries("").items()], [False] * 2)
 
     logins.log_out(first, "secret")
@@ -229,7 +230,7 @@ def check_logins(group):
 def check_logins_in_full_map(group):
     logins = logins_recipe()
     first, second, _ = clients = [Client(pod.url) for pod in group.pods]
-    promised = int(re.search(r"4 MiB holds ([\d ]+) sessions", PAGE)[1].replace(" ", ""))
+    promised = int(re.search(r"4 MiB holds ([\d ]+) sessions", TEXT)[1].replace(" ", ""))
 
     count = 0
     while not (status := error_status(logins.log_in, first, str(count), "u" * 36)):
@@ -334,8 +335,8 @@ def check_size_of_counters(group):
 
     # A counter lives for up to two windows.
     needed = 2 * pod.stat("storeBytes")
-    customers = int(re.search(r"count ([\d ]+) active customers", PAGE)[1].replace(" ", ""))
-    advised = int(re.search(r"by (\d+) bytes for each further", PAGE)[1])
+    customers = int(re.search(r"count ([\d ]+) active customers", TEXT)[1].replace(" ", ""))
+    advised = int(re.search(r"by (\d+) bytes for each further", TEXT)[1])
     check(needed <= advised and 3 * customers * needed <= 4 << 20, "rate limit: the page's sizes suffice", f"{needed} bytes")
 
 
@@ -427,7 +428,7 @@ def nginx_status(pod, client, path="/"):
 def check_nginx(group):
     writer, reader, _ = group.pods
     office, stranger, *branches = (f"{NET}.{place}" for place in range(100, 152))
-    admit, revoke = (re.search(rf"`(gossip-sidecar {verb} allow/.*?)`", PAGE)[1] for verb in ["put", "del"])
+    admit, revoke = (re.search(rf"`(gossip-sidecar {verb} allow/.*?)`", TEXT)[1] for verb in ["put", "del"])
     status_for = functools.partial(nginx_status, reader)
 
     group.run(writer, admit.replace("192.0.2.7", office) + " --replicas all --wait 60s")

@@ -7,6 +7,7 @@ import functools
 import http.client
 import json
 import ssl
+import time
 from pathlib import Path
 
 from daemons import Daemon
@@ -44,8 +45,12 @@ API_SERVER = Daemon(
     "--feature-gates=MutatingAdmissionPolicy=true",
     "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
 )
+# It is noon for the CronJobs, so that the nightly backup of the manual's installs never adds a Job to a case.
+NOON_ZONE = f"Etc/GMT{time.gmtime().tm_hour - 12:+}"
 CONTROLLERS = Daemon(
     "kube-controller-manager",
+    "env",
+    f"TZ={NOON_ZONE}",
     "kube-controller-manager",
     *CONTROLLER_FLAGS,
     f"--root-ca-file={CERTIFICATE}",

@@ -178,7 +178,7 @@ class Group:
         return run("bash", "-e", "-o", "pipefail", "-c", script, **self.options)
 
     def paste(self, steps):
-        """Runs commands where the README does: in the folder that holds the repository, the application and the install."""
+        """Runs commands where the manual does: in the folder that holds the repository, the application and the install."""
         return self.shell(f"cd {self.repository.parent}\n{steps}")
 
     def try_sidecar(self, *arguments, pod=None):
@@ -231,7 +231,7 @@ class Group:
     # --- steps ---
 
     def create_key(self, secret=None):
-        """With the README's command. By default the Secret has the name of the gossip Service."""
+        """With the manual's command. By default the Secret has the name of the gossip Service."""
         self.shell(block("docs/INSTALL.md", "secret generic my-shop-gossip").replace("my-shop-gossip", secret or self.service))
 
     def apply(self, *flags, source="--kustomize=."):

@@ -6,7 +6,7 @@ import re
 
 import yaml
 from harness import ROOT
-from harness.pages import block
+from harness.pages import block, inline_code
 
 VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.MULTILINE)[1]
 
@@ -21,10 +21,7 @@ def yaml_block(page, words):
 
 
 def cure(words):
-    """The one piece of code in the troubleshooting table that has these words."""
-    table = (ROOT / "docs/PROBLEMS.md").read_text().partition("## Symptoms and cures")[2].partition("\n## ")[0]
-    [found] = [it for it in re.findall(r"`(.*?)`", table) if words in it]
-    return found
+    return inline_code("docs/PROBLEMS.md", words)
 
 
 def commands_in_head(path):

@@ -16,7 +16,7 @@ from harness.report import check, eventually
 from harness.sidecar import Endpoint
 from pod import IMAGE, docker, fact, group, log_of, lone_pod, network_of
 
-DEVELOPMENT = (ROOT / "examples/README.md").read_text()
+EXAMPLES = (ROOT / "examples/README.md").read_text()
 
 MAX_RELEASED_IMAGE_BYTES = 2_400_000
 MAX_IDLE_KIB = 320
@@ -139,7 +139,7 @@ def documented_services(first_line):
 def test_dev_in_compose():
     """Starts the services of examples/README.md. The application writes once, by the sidecar's name."""
     services = documented_services("compose.yaml")
-    is_built = f"docker build -f Dockerfile.scratch -t {services['sidecar']['image']} ." in DEVELOPMENT
+    is_built = f"docker build -f Dockerfile.scratch -t {services['sidecar']['image']} ." in EXAMPLES
     check(is_built, "dev in Compose: the page builds the image that it runs")
     check(services["app"]["depends_on"] == {"sidecar": {"condition": "service_healthy"}}, "dev in Compose: the application waits")
 

@@ -6,7 +6,7 @@
 source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib/nodes.sh" way-back "${1:?usage: tests/docs/way-back.sh BINARY}"
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
-manual=$(sed -n '/^### Put the old values back/,/^## /p' docs/OPERATIONS.md | sed -n '/^```sh/,/^```$/p' | grep -v '^```')
+manual=$(sed -n '/^## A log of changes/,/^## /p' examples/README.md | sed -n '/^```sh/,/^```$/p' | grep -v '^```')
 ln -s "$PWD/examples" "$scratch/examples"
 cd "$scratch" || exit 1
 

@@ -67,7 +67,7 @@ def application_in(folder, *documents, **fields):
 
 
 def try_to_install(text, *documents, **fields):
-    """Runs kustomize in the README's three folders, with this text as the install's kustomization."""
+    """Runs kustomize in the manual's three folders, with this text as the install's kustomization."""
     with repository(application_in("my-shop", *documents, **fields) | {"my-shop-gossip/kustomization.yaml": text}) as top:
         return attempt(*KUSTOMIZE, top / "my-shop-gossip")
 

@@ -14,3 +14,13 @@ def block(page, words, language=r"\w+"):
     found = [it for it in blocks(page, language) if words in it]
     assert len(found) == 1, f"{page} has {len(found)} blocks with {words!r}, instead of one"
     return found[0]
+
+
+def inline_code(page, words):
+    """The one piece of code in the running text that has these words. It may be repeated."""
+    found = {it for it in re.findall(r"`([^`\n]+)`", (ROOT / page).read_text()) if words in it}
+    assert len(found) == 1, f"{page} has {len(found)} pieces of code with {words!r}, instead of one"
+    return found.pop()
+
+
+CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, ONE_NODE_INSTALL = (it for it in blocks("docs/INSTALL.md") if it.startswith("resources:"))

@@ -6,7 +6,7 @@ from harness.manifests import pod_of
 from harness.pages import blocks
 from harness.report import check
 
-PAGES = ["README.md", *sorted(ROOT.glob("docs/**/*.md")), "deploy/README.md"]
+PAGES = [*sorted(ROOT.glob("docs/**/*.md")), "examples/README.md"]
 SIDECAR_FOR = {"Deployment": "sidecar", "StatefulSet": "statefulset/sidecar", "DaemonSet": "daemonset/sidecar"}
 SCHEDULED_KINDS = ["Deployment", "StatefulSet"]
 GROUP_LABEL = "gossip-sidecar/group"

@@ -197,7 +197,7 @@ def test_the_manuals_patches_leave_the_backup_alone():
 
 
 def test_the_backup_has_room_for_the_size_that_the_manual_promises():
-    [mebibytes] = re.findall(r"room for a map of (\d+) MiB", (ROOT / "docs/OPERATIONS.md").read_text())
+    [mebibytes] = re.findall(r"room for a map of (\d+) MiB", (ROOT / "docs/INSTALL.md").read_text())
     job, restore = jobs_in(kustomize(layer([shop()], INSTALL)))
     sidecar = {field: value for field, value in init_container(restore).items() if field != "args"}
     same("the restore has the backup's sidecar", sidecar, init_container(job))
@@ -208,9 +208,10 @@ def test_the_backup_has_room_for_the_size_that_the_manual_promises():
     check(int(given.removesuffix("Mi")) >= int(needed), f"{given} cover that map", f"{needed} MiB are needed")
 
 
-def test_the_patches_in_the_components_comment_apply():
+def test_the_upload_and_the_patches_in_the_components_comment_apply():
     comment = "".join(re.findall(r"^#(   .*\n)", (FOLDER / "kustomization.yaml").read_text().partition("these patches")[2], re.MULTILINE))
-    found = kustomize(layer([shop()], INSTALL, patches=yaml.safe_load(textwrap.dedent(comment))))
+    upload = yaml.safe_load(block("docs/INSTALL.md", "UPLOAD"))
+    found = kustomize(layer([shop()], INSTALL, patches=upload + yaml.safe_load(textwrap.dedent(comment))))
 
     for job in jobs_in(found):
         [keep] = pod_of(job)["spec"]["containers"]
@@ -234,7 +235,7 @@ def test_the_manifests_are_complete_without_kustomize():
     for document in copy:
         kubernetes_validate.validate(document, OLDEST_KUBERNETES, strict=True)
 
-    check(f"`{SHELL_IMAGE}`" in (ROOT / "docs/OPERATIONS.md").read_text(), "the manual names the script's image")
+    check(f"`{SHELL_IMAGE}`" in (ROOT / "docs/INSTALL.md").read_text(), "the manual names the script's image")
 
     claim, cronjob, restore = copy
     same("Argo CD ignores the restore's suspension", restore["metadata"]["annotations"], {"argocd.argoproj.io/ignore-healthcheck": "true"})

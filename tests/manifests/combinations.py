@@ -22,14 +22,19 @@ from harness.manifests import (
     settings_of,
     try_to_install,
 )
-from harness.pages import block, blocks
+from harness.pages import (
+    CLUSTER_INSTALL,
+    ONE_NODE_INSTALL,
+    SEVERAL_NODES_INSTALL,
+    block,
+    blocks,
+)
 from harness.report import check, run_tests, same, suite, tests_in
 
 BINARY = sys.argv[1]
 APPLICATION = yaml.safe_load((ROOT / "deploy/example/deployment.yaml").read_text())
 APPLICATION["metadata"]["labels"] = {"gossip-sidecar/role": "main"}
 
-README = CLUSTER_INSTALL
 KUSTOMIZATIONS = [it for page in PAGES for it in blocks(page, "yaml") if re.search(r"deploy/sidecar\n(.*\n)*images:", it)]
 PATCHES = [it for it in patch_blocks() if "kind: DaemonSet" not in it]
 LARGER_MAP, DEFAULTS = (block("docs/INSTALL.md", words) for words in ["MAX_STORE_BYTES", "DEFAULTS_DIR"])
@@ -85,7 +90,7 @@ def test_each_kustomization_ends_with_its_patches():
 
 
 def test_a_patch_under_another_key_fails():
-    for kustomization in [README, SEVERAL_NODES_INSTALL]:
+    for kustomization in [CLUSTER_INSTALL, SEVERAL_NODES_INSTALL]:
         done = try_to_install(kustomization.partition("patches:\n")[0] + LARGER_MAP, APPLICATION)
         check(done.returncode != 0, "without the line `patches:`, a pasted patch fails the build", done.stdout)
 
@@ -126,10 +131,18 @@ def test_the_memory_limits_suffice():
     # As its comment says.
     defaults_without_limit = re.sub(r".*# delete if another patch has a higher limit\n", "", DEFAULTS)
 
-    for kustomization in [README, *(it for it in blocks("docs/INSTALL.md", "yaml"))]:
+    for kustomization in [CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, ONE_NODE_INSTALL]:
         for patches in [[LARGER_MAP], [DEFAULTS], [DEFAULTS, LARGER_MAP], [LARGER_MAP, defaults_without_limit]]:
             given, needed = mebibytes(*patches)
             check(given >= needed, f"{given} MiB cover {len(patches)} patches after …{describe(kustomization)}", f"{needed} are needed")
+
+
+def test_a_patchs_memory_limit_replaces_that_of_a_component():
+    def limit(*patches):
+        deployment = render_install(SEVERAL_NODES_INSTALL + "".join(patches), APPLICATION)["Deployment", "my-shop"]
+        return init_container(deployment)["resources"]["limits"]["memory"]
+
+    same("even a lower one", [limit(), limit(LARGER_MAP.replace("68Mi", "20Mi"))], ["33Mi", "20Mi"])
 
 
 with suite("combinations"):

@@ -30,7 +30,7 @@ from harness.manifests import (
     try_helm,
     try_to_kustomize,
 )
-from harness.pages import block
+from harness.pages import CLUSTER_INSTALL, block
 from harness.report import run_tests, same, suite, tests_in
 
 PAGE = "docs/HELM.md"
@@ -120,9 +120,9 @@ def test_the_nested_layout_is_deployed_once():
 
     same("both programs deploy the same", by_flux, by_argo)
 
-    readme = yaml.safe_load(CLUSTER_INSTALL)
-    expected = kustomize(layer([workload(name="my-shop")]), layer([], ["sidecar", "budget"], images=readme["images"]))
-    same("that is what the README's install gives", by_flux, expected)
+    images = yaml.safe_load(CLUSTER_INSTALL)["images"]
+    expected = kustomize(layer([workload(name="my-shop")]), layer([], ["sidecar", "budget", "backup"], images=images))
+    same("that is what the manual's install gives", by_flux, expected)
 
 
 def test_an_override_needs_the_rendered_image():

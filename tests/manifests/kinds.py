@@ -22,7 +22,7 @@ from harness.manifests import (
     settings_of,
     try_to_kustomize,
 )
-from harness.pages import block
+from harness.pages import inline_code
 from harness.report import check, run_tests, same, suite, tests_in
 
 OWN_BUDGET = {"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "own"}}
@@ -118,7 +118,8 @@ def test_the_sidecar_of_another_kind_fails():
 
 
 def test_a_second_budget_fails_unless_it_covers_other_pods():
-    marked = OWN_BUDGET | {"metadata": OWN_BUDGET["metadata"] | yaml.safe_load(block("docs/INSTALL.md", "gossip-sidecar/covers"))}
+    label = yaml.safe_load(inline_code("docs/INSTALL.md", "gossip-sidecar/covers"))
+    marked = OWN_BUDGET | {"metadata": OWN_BUDGET["metadata"] | {"labels": label}}
 
     for kind in SCHEDULED_KINDS:
         install = layer([], [SIDECAR_FOR[kind], "budget"])

@@ -33,7 +33,7 @@ from harness.manifests import (
     settings_of,
     try_to_kustomize,
 )
-from harness.pages import block
+from harness.pages import CLUSTER_INSTALL, block
 from harness.report import run_tests, same, suite, tests_in
 
 READY_LABEL = "gossip-sidecar/ready-of"
@@ -262,7 +262,7 @@ def test_documented_patches_apply_to_every_kind():
 
 
 def test_the_components_come_from_a_git_url():
-    [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "docs/INSTALL.md").read_text())
+    [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "docs/HELM.md").read_text())
     components = ["only-labelled", *re.findall(r"/deploy/(\S+)", CLUSTER_INSTALL)]
     given = workload(labels={"gossip-sidecar/role": "main"})
 
@@ -279,7 +279,7 @@ def test_the_components_come_from_a_git_url():
         Path(top, "kustomization.yaml").write_text(yaml.safe_dump({"resources": ["shop.yaml"], "components": urls}))
         found = objects_in(run(*KUSTOMIZE, top, env=clean))
 
-    same("the README's components render from a git URL as from a clone", found, render([given], components))
+    same("the manual's components render from a git URL as from a clone", found, render([given], components))
 
 
 def test_each_overlay_gets_its_own_key():

@@ -1,4 +1,4 @@
-"""The README's install, in a folder of its own around the application's overlay, and the traps that the manual names for it.
+"""The manual's install, in a folder of its own around the application's overlay, and the traps that the manual names for it.
 
 Usage: tests/manifests/own_folder.py    Needs PyYAML, and kubectl or kustomize.
 The last line is the verdict: "own-folder: N passed, N failed".
@@ -8,11 +8,11 @@ import yaml
 from application import GROUP_LABEL, documented_patches, shop, workload
 from harness import ROOT
 from harness.manifests import kustomize, layer, pod_of, selects, settings_of
-from harness.pages import block
+from harness.pages import CLUSTER_INSTALL, block
 from harness.report import run_tests, same, suite, tests_in
 
-README = yaml.safe_load(CLUSTER_INSTALL)
-COMPONENTS = [it.partition("/deploy/")[2] for it in README["components"]]
+KUSTOMIZATION = yaml.safe_load(CLUSTER_INSTALL)
+COMPONENTS = [it.partition("/deploy/")[2] for it in KUSTOMIZATION["components"]]
 
 
 def install(**fields):
@@ -37,9 +37,9 @@ def secret_of(document):
     return name
 
 
-def test_the_readme_asks_for_no_decision():
-    same("the README's kustomization is around a folder", README["resources"], ["../my-shop"])
-    same("and lists what production needs", COMPONENTS, ["sidecar", "budget"])
+def test_the_manual_asks_for_no_decision():
+    same("the manual's kustomization is around a folder", KUSTOMIZATION["resources"], ["../my-shop"])
+    same("and lists what production needs", COMPONENTS, ["sidecar", "budget", "backup"])
 
 
 def test_the_overlays_patches_do_what_they_did():
@@ -79,7 +79,7 @@ def test_a_move_renames_the_group_only_with_a_prefix_or_suffix():
 
 
 def test_blue_and_green_go_around_the_install():
-    patches = yaml.safe_load(block("examples/README.md", "value: my-shop-green"))["patches"]
+    patches = yaml.safe_load(block("examples/KUSTOMIZATION.md", "value: my-shop-green"))["patches"]
     base = layer([application()])
 
     same("around the install, green stays in the group", group_of(deployment(base, install(), layer(patches=patches))), "my-shop")

@@ -15,13 +15,11 @@ from harness.manifests import (
     render_install,
     try_to_install,
 )
-from harness.pages import block
+from harness.pages import ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, block
 from harness.report import check, run_tests, same, suite, tests_in
 
-SEVERAL_NODES = SEVERAL_NODES_INSTALL
-ONE_NODE = ONE_NODE_INSTALL
-SWITCHED_OFF = SEVERAL_NODES.replace("deploy/snapshots", "deploy/snapshots/node")
-SITES = {"several nodes": SEVERAL_NODES, "one node": ONE_NODE, "switched off": SWITCHED_OFF}
+SWITCHED_OFF = SEVERAL_NODES_INSTALL.replace("deploy/snapshots", "deploy/snapshots/node")
+SITES = {"several nodes": SEVERAL_NODES_INSTALL, "one node": ONE_NODE_INSTALL, "switched off": SWITCHED_OFF}
 
 UNLIMITED_TOLERATIONS = [
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute"} for taint in ["not-ready", "unreachable"]
@@ -46,6 +44,10 @@ def render_pod_spec(kustomization, prefix="", **pod_fields):
     return pod_of(objects["Deployment", f"{prefix}my-shop"])["spec"]
 
 
+def snapshot_volumes(objects):
+    return [it for (kind, name), it in objects.items() if kind.startswith("PersistentVolume") and not name.endswith("-backup")]
+
+
 def test_the_kustomizations_are_short():
     for site, kustomization in SITES.items():
         lines = without_line(kustomization, "  #").splitlines()
@@ -61,32 +63,33 @@ def test_only_the_visible_entry_sets_replicas():
             found = render(without_line(kustomization, "replicas:"), deployment)["Deployment", "my-shop"]["spec"].get("replicas")
             same(f"{site}: without the entry, {own} stays", found, own.get("replicas"))
 
-    same("with the entry, each of two nodes has a pod", render(SEVERAL_NODES, shop())["Deployment", "my-shop"]["spec"]["replicas"], 2)
+    deployment = render(SEVERAL_NODES_INSTALL, shop())["Deployment", "my-shop"]
+    same("with the entry, each of two nodes has a pod", deployment["spec"]["replicas"], 2)
 
 
 def test_unlimited_tolerations_precede_the_applications_own():
     """Kubernetes goes by the first toleration that matches a taint."""
     for prefix in ["", "prod-"]:
         for own in [{}, {"tolerations": None}, {"tolerations": []}, {"tolerations": OWN_TOLERATIONS}]:
-            found = render_pod_spec(SEVERAL_NODES, prefix, **own)["tolerations"]
+            found = render_pod_spec(SEVERAL_NODES_INSTALL, prefix, **own)["tolerations"]
             same(f"several nodes, prefix {prefix!r}, with {own}", found, UNLIMITED_TOLERATIONS + (own.get("tolerations") or []))
 
 
 def test_fs_group_is_set_only_if_the_application_has_none():
     for prefix in ["", "prod-"]:
-        found = render_pod_spec(ONE_NODE, prefix)["securityContext"]
+        found = render_pod_spec(ONE_NODE_INSTALL, prefix)["securityContext"]
         same(f"one node, prefix {prefix!r}, without a securityContext", found, {"fsGroup": SIDECAR_GID})
 
         for own in [None, {}, {"runAsUser": 101}, {"fsGroup": 0}, {"fsGroup": 1000660000, "runAsUser": 101}]:
-            found = render_pod_spec(ONE_NODE, prefix, securityContext=own)["securityContext"]
+            found = render_pod_spec(ONE_NODE_INSTALL, prefix, securityContext=own)["securityContext"]
             same(f"one node, prefix {prefix!r}, with the securityContext {own}", found, {"fsGroup": SIDECAR_GID} | (own or {}))
 
 
 def test_each_site_leaves_alone_what_only_the_other_needs():
-    same("one node: the tolerations stay", render_pod_spec(ONE_NODE, tolerations=OWN_TOLERATIONS)["tolerations"], OWN_TOLERATIONS)
+    same("one node: the tolerations stay", render_pod_spec(ONE_NODE_INSTALL, tolerations=OWN_TOLERATIONS)["tolerations"], OWN_TOLERATIONS)
 
     own = {"fsGroup": 2000}
-    same("several nodes: the securityContext stays", render_pod_spec(SEVERAL_NODES, securityContext=own)["securityContext"], own)
+    same("several nodes: the securityContext stays", render_pod_spec(SEVERAL_NODES_INSTALL, securityContext=own)["securityContext"], own)
 
 
 def test_no_temporary_annotation_remains():
@@ -97,22 +100,22 @@ def test_no_temporary_annotation_remains():
 
 
 def test_a_prefix_needs_no_change_to_the_blocks():
-    deployment = render(SEVERAL_NODES, shop(), namePrefix="prod-")["Deployment", "prod-my-shop"]
+    deployment = render(SEVERAL_NODES_INSTALL, shop(), namePrefix="prod-")["Deployment", "prod-my-shop"]
     [rule] = pod_of(deployment)["spec"]["topologySpreadConstraints"]
     [requirement] = rule["labelSelector"]["matchExpressions"]
     counts_pods = requirement["operator"] == "Exists" and requirement["key"] in pod_of(deployment)["metadata"]["labels"]
     check(counts_pods, "several nodes: the spreading counts the pods", rule)
 
-    objects = render(ONE_NODE, shop(), namePrefix="prod-")
+    objects = render(ONE_NODE_INSTALL, shop(), namePrefix="prod-")
     volumes = pod_of(objects["Deployment", "prod-my-shop"])["spec"]["volumes"]
     mounted = [it["persistentVolumeClaim"]["claimName"] for it in volumes if "persistentVolumeClaim" in it]
-    claims = [name for kind, name in objects if kind == "PersistentVolumeClaim"]
+    claims = [it["metadata"]["name"] for it in snapshot_volumes(objects)]
     same("one node: the pod mounts the claim", (mounted, claims), (["prod-my-shop-gossip"], ["prod-my-shop-gossip"]))
 
 
 def test_the_commented_patch_keeps_the_pods_off_the_control_plane():
-    uncommented = re.sub(r"(?m)^  # (- |  )", r"  \1", SEVERAL_NODES)
-    before, after = (render_pod_spec(it) for it in [SEVERAL_NODES, uncommented])
+    uncommented = re.sub(r"(?m)^  # (- |  )", r"  \1", SEVERAL_NODES_INSTALL)
+    before, after = (render_pod_spec(it) for it in [SEVERAL_NODES_INSTALL, uncommented])
 
     [term] = after["affinity"].pop("nodeAffinity")["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
     no_control_plane = {"key": "node-role.kubernetes.io/control-plane", "operator": "DoesNotExist"}
@@ -128,7 +131,7 @@ def test_no_two_groups_share_a_folder():
     groups = [("shop", "my-shop"), ("2024", "my-shop"), ("shop", "cart"), ("a-b", "c"), ("a", "b-c")]
     for namespace, name in groups:
         objects = render(without_line(SWITCHED_OFF, "replicas:"), shop(name), namespace=namespace)
-        [volume], [claim] = ([it for (kind, _), it in objects.items() if kind == f"PersistentVolume{end}"] for end in ["", "Claim"])
+        [volume], [claim] = ([it for it in snapshot_volumes(objects) if it["kind"] == f"PersistentVolume{end}"] for end in ["", "Claim"])
         mounted = pod_of(objects["Deployment", name])["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"]
 
         folder = made.replace("/shop/my-shop", f"/{namespace}/{name}")
@@ -144,7 +147,7 @@ def test_no_two_groups_share_a_folder():
 def test_a_chart_can_use_a_copy_of_the_volume():
     """The page for Helm says so."""
     copy = (ROOT / "deploy/snapshots/node/volume.yaml").read_text().replace("NAMESPACE", "shop").replace("GROUP", "my-shop")
-    rendered = [it for (kind, _), it in render(SWITCHED_OFF, shop()).items() if kind.startswith("PersistentVolume")]
+    rendered = snapshot_volumes(render(SWITCHED_OFF, shop()))
     same("the copy has what the component renders", objects_in(copy), rendered)
 
 
@@ -158,7 +161,7 @@ def test_folders_need_a_namespace_and_a_pod_on_each_node():
 
 
 def test_folders_change_only_the_volume():
-    with_folders, without = (pod_of(render(it, shop())["Deployment", "my-shop"]) for it in [SWITCHED_OFF, SEVERAL_NODES])
+    with_folders, without = (pod_of(render(it, shop())["Deployment", "my-shop"]) for it in [SWITCHED_OFF, SEVERAL_NODES_INSTALL])
     del with_folders["spec"]["volumes"][0], without["spec"]["volumes"][0]
     same("the sidecar keeps its user, and the pod everything else", with_folders, without)
 

@@ -35,7 +35,6 @@ kubectl() {
     done
     parses kubectl "${arguments[@]:0:${#arguments[@]}-$#}" || return
     case ${arguments[*]} in
-    'exec '*' --context offline '*) command kubectl "${arguments[@]}" ;;
     'exec '*' -- /gossip-sidecar check --service '*) rendered "name: $5" && "$binary" check --service "$net.1:8081" ;;
     'exec '*' -- /gossip-sidecar '*) CLIENT_BIND=$net.1 CLIENT_PORT=8081 "$binary" "${@:3}" ;;
     'exec job/'*' -c keep -- '*) ;;
@@ -44,7 +43,6 @@ kubectl() {
     'get secret '*) command kubectl label --local -f secret.yaml read=yes "${arguments[@]:3}" ;;
     'kustomize '*) cat "$scratch/rendered.yaml" ;;
     'get pods '*) echo deployment/my-shop ;;
-    'config get-contexts '*) command kubectl "${arguments[@]}" ;;
     # tests/cluster runs the Jobs. Here the command only has to give the next one its input.
     'create job '*' --dry-run=client '*) cat "$root/deploy/job.yaml" ;;
     'set env --local '* | 'patch --local '*) command kubectl "${arguments[@]}" ;;
@@ -99,7 +97,7 @@ for wrong in 'rolout status' 'apply --kustomise .' 'rollout status deployment/ot
     check $? "a mistake is noticed: kubectl $wrong"
 done
 
-for page in "$root/README.md" "$root/CHANGELOG.md" "$root/deploy/README.md" "$root"/docs/*.md "$root"/docs/internals/*.md; do
+for page in "$root/CHANGELOG.md" "$root/examples/README.md" "$root"/docs/*.md "$root"/docs/internals/*.md; do
     name=$(tr / - <<<"${page#"$root"/}")
     # A file for each kustomization, and one script with all of the page's blocks that use kubectl or docker.
     awk -v to="$scratch/blocks/$name" '
@@ -126,7 +124,7 @@ echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/ba
 ln -s ../gossip-sidecar .
 echo '{"key":"exported","value":"earlier"}' >map.ndjson
 
-# The README also names the Deployment and the Secret of k8s-deploy.yaml.
+# The page of the minimal program names the Deployment and the Secret of k8s-deploy.yaml.
 grep -E '^  name: |secretName: ' "$root/k8s-deploy.yaml" >>"$scratch/rendered.yaml"
 
 # The page of the minimal program edits that file, and has to build the image that it puts there.
@@ -136,9 +134,9 @@ eval "$(sed -n 's/ | kubectl apply -f -$//p' "$root/docs/MINIMAL.md")" | grep ' 
 # The image for development is named by the page's compose.yaml.
 grep -h ' image: gossip-sidecar:' "$root/examples/README.md" >>"$scratch/rendered.yaml"
 
-(source "$scratch/blocks/README.md.sh") </dev/null >/dev/null 2>&1
+(source "$scratch/blocks/docs-INSTALL.md.sh") </dev/null >/dev/null 2>&1
 key_bytes=$(sed -n 's/^  gossip.keys: //p' secret.yaml | base64 --decode | wc -c)
-same "$key_bytes" "$("$binary" keygen | wc -c)" "the README puts a key into its Secret"
+same "$key_bytes" "$("$binary" keygen | wc -c)" "the install puts a key into its Secret"
 same "$(find . -name '*.keys')" '' "and leaves no key file"
 
 for script in "$scratch"/blocks/*.sh; do
@@ -154,17 +152,4 @@ for script in "$scratch"/blocks/*.sh; do
     complaints=$(grep -vE '^gossip-sidecar: (.*\b1 key|the map began empty)' "$scratch/errors")
     same "$status$complaints" 0 "the commands of $(basename "$script" .sh)"
 done
-
-# The second site is a port of ours on which nothing listens. kubectl lists contexts by name.
-cat >"$KUBECONFIG" <<END
-contexts: [{name: north, context: {cluster: up}}, {name: offline, context: {cluster: down}}, {name: south, context: {cluster: up}}]
-clusters: [{name: up, cluster: {server: '${url[1]}'}}, {name: down, cluster: {server: 'http://$net.4:8081'}}]
-END
-eval "$(sed -n '/^in_every_cluster() {/,/^}/p' "$root/docs/INSTALL.md")"
-same "$(put_text 1 sign open)" 201 "the sites that are online have a key"
-answers=$(in_every_cluster get sign)
-same $? 1 "in_every_cluster fails if a site is offline"
-same "$(grep -E '^(north|south): ' <<<"$answers")" $'north: ok open\nsouth: ok open' "it says what each of the others answered"
-[[ $answers == *'offline: FAILED '*refused* ]]
-check $? "and which one failed, and why"
 finish

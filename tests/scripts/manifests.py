@@ -226,14 +226,14 @@ if merged:
             group_of(renamed, "deploy/example, renamed")
 
     def encrypted(mode=""):
-        """The example in a mode, as docs/ENCRYPTION.md says."""
+        """The example in a mode, as docs/internals/MANIFESTS.md says."""
         with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
             lines = "resources: [../example]\npatches:\n"
             [patch] = re.findall(r"^```yaml\n(  - target:.*?)```", encryption, re.DOTALL | re.MULTILINE)
             Path(folder, "kustomization.yaml").write_text(lines + (patch.replace("accept", mode) if mode else ""))
             return kustomize(folder)
 
-    encryption = (ROOT / "docs/ENCRYPTION.md").read_text()
+    encryption = (ROOT / "docs/internals/MANIFESTS.md").read_text().partition("## Give a running group a key")[2].partition("\n## ")[0]
     for mode in ["", "accept", "send"]:
         documents, problem = encrypted(mode)
         name = f"deploy/example, in the mode {mode or 'that it comes with'}"

@@ -35,17 +35,16 @@ python3 tests/docs/timelines.py
 check $? "alerts pass over short outages, and that of a lost map comes and goes in time"
 
 same "$(grep -c 'summary: .*labels.gossip_sidecar_group' deploy/monitoring/alerts.yaml)" "$alerts" "every alert names its group"
-places=$(sed -n 's|^ *runbook: docs/PROBLEMS.md, at "\(.*\)"$|\1|p' deploy/monitoring/alerts.yaml)
-found=$(while read -r place; do grep -m 1 -e "^| $place" -e "^#* $place" docs/PROBLEMS.md; done <<<"$places" | wc -l)
-same "$found" "$alerts" "every alert names a row or heading of docs/PROBLEMS.md"
+# tests/project/docs.rs follows the links.
+same "$(grep -c '^ *runbook: docs/' deploy/monitoring/alerts.yaml)" "$alerts" "every alert names a place in the manual"
 same "$(grep -rl --include='*.yaml' --include='*.json' '\${[A-Za-z_]' deploy k8s-deploy.yaml)" '' "Flux finds no variable to substitute"
 
 alert_names() { grep -oE 'GossipSidecar\w+' "$1" | sort -u; }
-same "$(alert_names docs/METRICS.md)" "$(alert_names deploy/monitoring/alerts.yaml)" "docs/METRICS.md explains every alert, and no other"
+same "$(comm -23 <(alert_names docs/OPERATIONS.md) <(alert_names deploy/monitoring/alerts.yaml))" '' "the manual names alerts that exist"
 
 awk '/^# TYPE / { print $3 }' "$scratch/metrics" | sort >"$scratch/names"
 # gossip_sidecar_group is a label, that of the pods.
-used=$(grep -rhoE 'gossip_sidecar_\w+' deploy/monitoring/{alerts.yaml,dashboard.json} docs/METRICS.md docs/internals |
+used=$(grep -rhoE 'gossip_sidecar_\w+' deploy/monitoring/{alerts.yaml,dashboard.json} docs/*.md docs/internals |
     grep -vx gossip_sidecar_group | sed -E 's/_(bucket|sum|count)$//' | sort -u)
 same "$(comm -23 <(echo "$used") "$scratch/names")" '' "alerts, dashboard and docs use series that exist"
 

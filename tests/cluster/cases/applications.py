@@ -12,8 +12,7 @@ from cases.installations import follow_manual, label_pods, write_blue_and_green
 from cases.surroundings import end_job_with_groups_label
 from group import addresses, parse_export
 from harness import ROOT
-from harness.pages import block
-from project import yaml_block
+from harness.pages import block, inline_code
 from waits import until
 
 REPLICAS = {"my-shop": 2, "my-worker": 1}
@@ -48,7 +47,7 @@ def database_state(group):
 
 
 def prepare(group):
-    """Starts the database without the components, and writes the README's kustomization. Returns the database's state."""
+    """Starts the database without the components, and writes the manual's kustomization. Returns the database's state."""
     group.create(write_application(group))
 
     follow_manual(group)
@@ -105,12 +104,12 @@ def give_database_a_budget(group):
     add_to_application(group, budget)
     check_budget_is_refused(group)
 
-    budget["metadata"] |= yaml_block("docs/INSTALL.md", "gossip-sidecar/covers")
+    budget["metadata"] |= {"labels": yaml.safe_load(inline_code("docs/INSTALL.md", "gossip-sidecar/covers"))}
     add_to_application(group, budget)
 
 
 @case("application", ci=True, dns_cache=True, nodes=1, domain="edge.example")
-def the_readme_for_a_whole_application_in_another_domain(group):
+def the_manual_for_a_whole_application_in_another_domain(group):
     database = prepare(group)
     give_database_a_budget(group)
     install(group)
@@ -235,7 +234,8 @@ def both_deployments_change_their_colour(group):
     group.set_landmark()
 
     group.paste(block("examples/README.md", "kubectl apply -k green"))
-    group.shell(block("examples/README.md", "kubectl delete deployment my-shop-blue").replace("my-shop-blue", "my-shop-blue my-worker-blue"))
+    deletion = block("examples/README.md", "kubectl delete deployment my-shop-blue")
+    group.shell(deletion.replace("my-shop-blue", "my-shop-blue my-worker-blue"))
     await_both(group, "-green")
 
     group.check_health("blue has become green")

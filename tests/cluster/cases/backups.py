@@ -5,14 +5,17 @@ import re
 from pathlib import Path
 
 import writes
+import yaml
 from case import case
 from cases.snapshots import offer_folder
 from harness import ROOT
-from harness.pages import block
+from harness.pages import CLUSTER_INSTALL, block
 from project import yaml_block
 from waits import until
 
 PAGE = "docs/OPERATIONS.md"
+FIRST_BACKUP = block("docs/INSTALL.md", "job=my-shop-backup")
+RESTORE = block(PAGE, "job=my-shop-restore")
 CRONJOB = "my-shop-gossip-backup"
 
 RESTRICTED = {
@@ -54,11 +57,7 @@ def install(group, *edits, patches=()):
         group.edit(edit)
     group.set_replicas(2)
     group.write("kustomization.yaml", yaml.safe_load(CLUSTER_INSTALL) | {"patches": list(patches)})
-    group.add_component("backup")
     group.apply()
-
-    # The schedule must not add a run, whatever the time of day.
-    group.kubectl("patch", "cronjob", CRONJOB, "--patch", json.dumps({"spec": {"suspend": True}}))
 
 
 def write_keys(group, keys):
@@ -69,7 +68,7 @@ def write_keys(group, keys):
 
 def back_up(group):
     """Returns the number of keys in the new file."""
-    [count] = re.findall(r"^saved (\d+) keys as ", group.paste(block(PAGE, "job=my-shop-backup")), re.MULTILINE)
+    [count] = re.findall(r"^saved (\d+) keys as ", group.paste(FIRST_BACKUP), re.MULTILINE)
     return int(count)
 
 
@@ -115,7 +114,7 @@ def a_lost_map_comes_back_and_nothing_since_is_undone(group):
     group.sidecar("del", "coupon")
     group.check(back_up(group) < len(lasting), "a backup after the loss lacks the old keys")
 
-    log = group.paste(block(PAGE, "job=my-shop-restore"))
+    log = group.paste(RESTORE)
     listed = re.findall(r"^ +0000(\d)_\S+ has \d+ keys$", log, re.MULTILINE)
     group.check(listed == ["1", "2"] and restored_in(log) == [1], "the Job lists both backups, and takes the one before the loss", log)
 
@@ -134,9 +133,9 @@ def a_lost_map_comes_back_and_nothing_since_is_undone(group):
     group.check("began empty" not in checked.stderr, "`check` no longer says that the map began empty", checked)
 
 
-def fail(group, words):
-    """Runs the manual's block with these words. Returns what it prints, and the Job's pods."""
-    said = group.paste(block(PAGE, words).replace("condition=complete", "condition=failed"))
+def fail(group, steps):
+    """Runs a block of the manual, whose Job is to fail. Returns what it prints, and the Job's pods."""
+    said = group.paste(steps.replace("condition=complete", "condition=failed"))
 
     [job] = re.findall(r"job.batch/(\S+) created", said)
     return said, group.get(f"pods?labelSelector=batch.kubernetes.io/job-name={job}")
@@ -161,12 +160,12 @@ def a_larger_map_needs_only_the_groups_patch(group):
     [larger] = yaml_block("docs/INSTALL.md", "MAX_STORE_BYTES")
     install(group, make_quiet, patches=[larger, {"target": {"kind": "CronJob"}, "patch": CRAMPED_BACKUP}])
 
-    said, failed = fail(group, "job=my-shop-backup")
+    said, failed = fail(group, FIRST_BACKUP)
     group.check("map is empty" in said and len(failed) == 1, "the backup of an empty map fails, and is not tried again", said)
 
     keys = {f"pages/{number}": f"{number:01000}" for number in range(7000)}
     write_keys(group, keys)
-    said, failed = fail(group, "job=my-shop-backup")
+    said, failed = fail(group, FIRST_BACKUP)
     group.check(re.search("does not fit.*MAX_STORE_BYTES", said), "a backup that is too small says so", said)
     group.check(len(failed) == 3, "and the pods of its three tries stay, with their logs", [it["metadata"]["name"] for it in failed])
 
@@ -177,7 +176,7 @@ def a_larger_map_needs_only_the_groups_patch(group):
     # GossipSidecarBackupFailing ends by this field.
     until("a run by hand to count", lambda: group.kubectl("get", "cronjob", CRONJOB, "--output=jsonpath={.status.lastSuccessfulTime}"))
 
-    said, failed = fail(group, "job=my-shop-restore")
+    said, failed = fail(group, RESTORE)
     group.check("set BACKUP" in said and len(failed) == 1, "a restore without a loss fails once, and says how to choose a backup", said)
 
     lose_map(group)

@@ -1,4 +1,4 @@
-"""The README's install in a workload that has its own NetworkPolicy and PodDisruptionBudget."""
+"""The manual's install in a workload that has its own NetworkPolicy and PodDisruptionBudget."""
 
 import time
 
@@ -10,9 +10,8 @@ from cases.helm import add_values, create_chart
 from cases.installations import follow_manual
 from cases.surroundings import run_guest_job
 from group import addresses
-from harness.pages import block
+from harness.pages import CLUSTER_INSTALL, block
 from policies import policies
-from project import yaml_block
 from waits import until
 
 JOB = "deploy/job.yaml"
@@ -44,7 +43,7 @@ def add_to_application(group, *objects):
 
 def check_budget_is_refused(group):
     refusal = group.try_kubectl("apply", "-k", ".").stderr
-    group.check("You have a PodDisruptionBudget already" in refusal, "beside another budget, the README's block fails the build", refusal)
+    group.check("You have a PodDisruptionBudget already" in refusal, "beside another budget, the manual's block fails the build", refusal)
     group.check(not group.pods(), "and nothing is applied", group.pods())
 
 
@@ -110,7 +109,7 @@ def delete_all_pods(group):
 
 @case("workload-kustomize", install_with_kustomize, ci=True, dns_cache=True, nodes=2)
 @case("workload-helm", install_with_helm, ci=True, dns_cache=True, nodes=2)
-def the_readme_does_no_harm(group, install):
+def the_manual_does_no_harm(group, install):
     group.create_key()
     install(group)
     group.set_landmark()

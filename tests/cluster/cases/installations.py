@@ -5,13 +5,13 @@ import re
 import logs
 import yaml
 from case import case
-from harness.pages import block
+from harness.pages import CLUSTER_INSTALL, block
 from project import VERSION, commands_in_head, yaml_block
 from waits import until
 
 
 def follow_manual(group):
-    """Creates the key, and writes the README's kustomization."""
+    """Creates the key, and writes the manual's kustomization."""
     group.create_key()
     group.give_application_own_folder()
     group.write("kustomization.yaml", yaml.safe_load(CLUSTER_INSTALL))

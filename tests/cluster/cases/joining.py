@@ -101,7 +101,7 @@ def check_drains(group):
 
 
 def install_with_open_port(group):
-    """The README's install, but the client may call from outside: by the time that `kubectl exec` reads, a late write has arrived."""
+    """The manual's install, but the client may call from outside: by the time that `kubectl exec` reads, a late write has arrived."""
     follow_manual(group)
     patch_sidecar(group, env=[{"name": "CLIENT_BIND", "value": "0.0.0.0"}, {"name": "CLIENT_INSECURE", "value": "true"}])
     group.install()

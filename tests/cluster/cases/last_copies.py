@@ -1,14 +1,15 @@
-"""The README's install, as it stands, keeps its map through whatever replaces all of its pods."""
+"""The manual's install, as it stands, keeps its map through whatever replaces all of its pods."""
 
 import contextlib
 import time
 
 import writes
+import yaml
 from case import case
 from cases.changes import await_fresh_answer
 from cases.existing_workloads import REPLACEMENT_START_SECS
 from group import is_terminating
-from project import yaml_block
+from harness.pages import CLUSTER_INSTALL
 from waits import until
 
 UNDO_WITHIN_SECS = 10

@@ -1,4 +1,4 @@
-"""The sites of docs/INSTALL.md, installed with the page's kustomizations, go through each row of its table "What a site survives"."""
+"""The sites of docs/INSTALL.md, installed with the page's kustomizations, go through what docs/PROMISES.md says that they survive."""
 
 import contextlib
 import os
@@ -26,7 +26,7 @@ from cases.snapshots import (
 from group import is_ready, is_terminating, sidecar_status
 from harness import ROOT
 from harness.commands import attempt
-from harness.pages import block
+from harness.pages import ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, block
 from project import cure
 from waits import side_by_side, until
 
@@ -78,7 +78,7 @@ def make_folder(group, node):
 
 
 def switch_to_folders(group):
-    """Follows "A site that is switched off" up to the apply, under the Pod Security Standard that Talos enforces."""
+    """Follows the steps for `snapshots/node` up to the apply, under the Pod Security Standard that Talos enforces."""
     group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=baseline")
     for node in group.rack.nodes:
         make_folder(group, node)
@@ -159,7 +159,7 @@ def boot(group, old_writers):
     group.check(waited <= COMEBACK_SECS, f"the application is back {waited:.0f} s after the nodes got power", "that is too late")
 
 
-# --- the rows of the table ---
+# --- the faults ---
 
 
 def survive_rolling_update(group):
@@ -185,12 +185,23 @@ def survive_sidecar_crash(group):
     check_survival(group, "a sidecar's crash")
 
 
+def secs_taken(group, commands):
+    began = time.monotonic()
+    group.shell(commands)
+    return time.monotonic() - began
+
+
 def survive_drain_of_each_node(group):
     old_names = pod_names(group)
+    drain, uncordon = (block("docs/OPERATIONS.md", f"kubectl {it}") for it in ["drain", "uncordon"])
+
     for node in group.rack.nodes:
-        group.kubectl("drain", node.name, "--delete-emptydir-data")
-        group.kubectl("uncordon", node.name)
-        await_pod_on_each_node(group)
+        drain_secs = secs_taken(group, drain.replace("NODE", node.name))
+        return_secs = secs_taken(group, uncordon.replace("NODE", node.name))
+        group.case.note(f"{node.name} is drained in {drain_secs:.0f} s, and its pod is ready {return_secs:.0f} s after the uncordon")
+
+        [pod] = [it for it in group.pods_on(node) if not is_terminating(it)]
+        group.check(is_ready(pod), f"the manual's last command has waited for the pod on {node.name}", pod["status"])
 
     check_survival(group, "a drain of each node")
     check_pods_are_new(group, "a drain of each node", old_names)

@@ -4,7 +4,7 @@ import re
 
 from case import case
 from group import is_ready
-from harness.pages import block
+from harness.pages import SEVERAL_NODES_INSTALL
 from waits import until
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"

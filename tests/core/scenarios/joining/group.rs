@@ -19,7 +19,7 @@ const LAG_US: u64 = CACHE_US + 5 * SECOND_US;
 /// From a pod's start until a lost first call has been made up for.
 const CALLED_AGAIN_US: u64 = 3 * SECOND_US;
 
-/// The README's install, behind a DNS cache.
+/// The manual's install, behind a DNS cache.
 pub fn usual_settings(seed: u64, nodes: usize) -> Settings {
     Settings { nodes, dns_lag_us: SECOND_US, ..settings(seed, true) }
 }

@@ -1,4 +1,4 @@
-"""The README's four steps, pasted beside a running application, and what follows them: an upgrade, a move, and the removal."""
+"""The install's steps, pasted beside a running application, and what follows them: an upgrade, a move, and the removal."""
 
 import re
 
@@ -9,8 +9,7 @@ from cases.installations import follow_manual
 from cases.snapshots import provide_volume
 from group import parse_export
 from harness import ROOT
-from harness.pages import block, blocks
-from project import yaml_block
+from harness.pages import CLUSTER_INSTALL, block, blocks
 from waits import until
 
 STEPS = ["docker build", "secret generic my-shop-gossip", "kubectl apply -k", "put greeting"]
@@ -31,7 +30,7 @@ def for_name(name, text):
     return re.sub(r"(?<!-k )my-shop", name, text)
 
 
-def paste_four_steps(group, name):
+def paste_steps(group, name):
     """The application runs before the steps, and its folder is ../my-shop."""
     group.workload = f"deployment/{name}"
     group.apply(source="--kustomize=../my-shop")
@@ -48,22 +47,22 @@ def paste_four_steps(group, name):
     group.set_landmark()
 
 
-@case("readme", ci=True, dns_cache=True)
-def the_four_steps_for_a_lone_deployment_file(group):
+@case("install", ci=True, dns_cache=True)
+def the_steps_for_a_lone_deployment_file(group):
     group.give_application_own_folder()
     [line] = re.findall(r"with the line `(.*?)`", (ROOT / "docs/INSTALL.md").read_text())
     (group.folder / "../my-shop/kustomization.yaml").write_text(line)
 
-    paste_four_steps(group, "my-shop")
+    paste_steps(group, "my-shop")
     group.roll_out()
-    group.check_health("the README's steps, and a roll-out")
+    group.check_health("the manual's steps, and a roll-out")
 
     stats = group.sidecar("stats").splitlines()
     group.check("nPlainSyncs=0" in stats, "every exchange was encrypted", stats)
 
 
-@case("readme-overlay", dns_cache=True)
-def the_four_steps_for_an_overlay_and_a_job_of_the_deployed_name(group):
+@case("install-overlay", dns_cache=True)
+def the_steps_for_an_overlay_and_a_job_of_the_deployed_name(group):
     group.give_application_own_folder()
     group.edit(lambda _, pod: pod["initContainers"][0].update(env=[{"name": "DB_NAME", "value": "dev"}]))
 
@@ -71,7 +70,7 @@ def the_four_steps_for_an_overlay_and_a_job_of_the_deployed_name(group):
     patches = [{"target": {"kind": "Deployment"}, "patch": yaml.safe_dump(by_position)}]
     group.write("../my-shop/kustomization.yaml", {"resources": ["deployment.yaml"], "namePrefix": "prod-", "patches": patches})
 
-    paste_four_steps(group, "prod-my-shop")
+    paste_steps(group, "prod-my-shop")
 
     variables = [pod["spec"]["initContainers"][1]["env"][0]["value"] for pod in group.pods()]
     group.check(variables == ["prod"] * 3, "the overlay's patch has hit the application's container", variables)
@@ -81,10 +80,10 @@ def the_four_steps_for_an_overlay_and_a_job_of_the_deployed_name(group):
     group.await_jobs()
 
     until("the Job's write", lambda: not group.failures_of("get", "flags/new-shop"))
-    group.check_health("the README's steps, and a Job")
+    group.check_health("the manual's steps, and a Job")
 
 
-@case("readme-move")
+@case("install-move")
 def a_running_group_that_keeps_its_name_moves_to_its_own_folder(group):
     group.create_key()
     group.customize(components=yaml.safe_load(CLUSTER_INSTALL)["components"])
@@ -100,7 +99,7 @@ def a_running_group_that_keeps_its_name_moves_to_its_own_folder(group):
     group.check({pod["metadata"]["uid"] for pod in group.pods()} == uids, "the move replaces no pod", uids)
 
 
-@case("readme-failing-apply")
+@case("install-failing-apply")
 def the_manuals_cures_for_an_apply_that_fails(group):
     follow_manual(group)
     job, _, program = supplied_job(group)
@@ -129,7 +128,7 @@ def the_manuals_cures_for_an_apply_that_fails(group):
     group.check_health("both cures")
 
 
-@case("readme-removal")
+@case("install-removal")
 def the_removal_leaves_the_export_and_the_application(group):
     def objects():
         return set(group.kubectl("get", "all,secrets,pvc,pdb,networkpolicies", "--output=name").split())
@@ -142,7 +141,7 @@ def the_removal_leaves_the_export_and_the_application(group):
     run_on_schedule(group, supplied_job(group)[0])
 
     page = (ROOT / "docs/INSTALL.md").read_text().partition("## Remove it")[2]
-    export, removal, last_step, *_ = [it for it in blocks("docs/INSTALL.md", "sh") if it in page]
+    export, removal, key_deletion, _, backup_deletion = [it for it in blocks("docs/INSTALL.md", "sh") if it in page]
 
     group.paste(export)
     exported = parse_export(max(group.folder.parent.glob("last-map-*.ndjson")).read_text())
@@ -151,11 +150,12 @@ def the_removal_leaves_the_export_and_the_application(group):
     group.paste(removal)
     group.await_roll_out()
     data = {"secret/my-shop-gossip", "persistentvolumeclaim/my-shop-gossip"}
-    group.check(data <= objects(), "before the last step, the key and the claim are there", objects())
+    group.check(data <= objects(), "before the last steps, the key and the claim are there", objects())
 
-    group.paste(last_step)
+    group.paste(key_deletion)
+    group.paste(backup_deletion)
     remains = {it for it in objects() if not re.match(r"(deployment.apps|replicaset.apps|pod)/my-shop(?!-publish)", it)}
-    group.check(not remains, "after it, only the application is left", remains)
+    group.check(not remains, "in the end, only the application is left", remains)
 
     containers = {it["name"] for pod in group.pods() for it in pod["spec"]["initContainers"]}
     group.check(containers == {"migrate"}, "and its pods have no sidecar", containers)
