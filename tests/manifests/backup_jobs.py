@@ -525,7 +525,7 @@ def test_a_failed_upload_fails_the_job(site):
 
 
 def test_the_sites_of_a_fleet_upload_to_folders_of_their_own(site):
-    [upload] = re.findall(r"name: UPLOAD, value: '(.*)'", (FOLDER / "kustomization.yaml").read_text())
+    [upload] = re.findall(r"name: UPLOAD, value: '(.*)'", block("docs/INSTALL.md", "UPLOAD"))
     (site.tools / "rclone").write_text(f'#!/bin/sh\necho "$3" >>{site.top}/destinations\n')
     (site.tools / "rclone").chmod(0o755)
     site.put(price=1)

@@ -79,7 +79,7 @@ def test_a_move_renames_the_group_only_with_a_prefix_or_suffix():
 
 
 def test_blue_and_green_go_around_the_install():
-    patches = yaml.safe_load(block("examples/KUSTOMIZATION.md", "value: my-shop-green"))["patches"]
+    patches = yaml.safe_load(block("examples/README.md", "value: my-shop-green"))["patches"]
     base = layer([application()])
 
     same("around the install, green stays in the group", group_of(deployment(base, install(), layer(patches=patches))), "my-shop")

@@ -70,7 +70,7 @@ def await_both(group, suffix=""):
 
 
 def install(group):
-    group.paste(block("docs/INSTALL.md", "kubectl apply -k"))
+    group.paste(block("docs/INSTALL.md", "kubectl apply -k my-shop-gossip"))
     await_both(group)
     group.set_landmark()
 

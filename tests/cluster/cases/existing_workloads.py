@@ -56,7 +56,7 @@ def install_with_kustomize(group):
 
     group.customize(components=[it for it in kustomization["components"] if not it.endswith("/budget")])
     group.add_component("allow-peers")
-    group.paste(block("docs/INSTALL.md", "kubectl apply -k"))
+    group.paste(block("docs/INSTALL.md", "kubectl apply -k my-shop-gossip"))
 
 
 def install_with_helm(group):

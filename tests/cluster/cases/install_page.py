@@ -12,7 +12,7 @@ from harness import ROOT
 from harness.pages import CLUSTER_INSTALL, block, blocks
 from waits import until
 
-STEPS = ["docker build", "secret generic my-shop-gossip", "kubectl apply -k", "put greeting"]
+STEPS = ["docker build", "secret generic my-shop-gossip", "kubectl apply -k my-shop-gossip", "put greeting"]
 
 # Nothing can be pulled here, so the nodes have the image already. The reader's machine may be unable to run that image.
 MOCK_DOCKER = """docker() {

@@ -115,7 +115,7 @@ def many_keys_as_files(group):
 @case("mirror-reload", ci=True, nodes=1)
 def a_put_reloads_programs_in_another_pod(group):
     """With the manual's patches for a signal and for a URL."""
-    patches = [*yaml_block("examples/README.md", "--reload-process"), *yaml_block("examples/README.md", "--reload-url")]
+    patches = [*yaml_block("examples/README.md", "--reload-process"), *yaml_block("examples/README.md", "--reload-url=")]
 
     def add_programs(deployment, pod):
         deployment["spec"]["replicas"] = 2
