@@ -4,5 +4,6 @@ mod source;
 mod architecture;
 mod modules;
 mod docs;
+mod links;
 mod programs;
 mod startup_probes;
