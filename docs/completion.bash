@@ -2,11 +2,14 @@
 # In zsh: autoload -U +X compinit bashcompinit && compinit && bashcompinit, and then the same.
 _gossip_sidecar() {
     local word=${COMP_WORDS[COMP_CWORD]} command=${COMP_WORDS[1]} file key
+    local commands='serve demo dev get put del list du watch mirror export import restore stats peers check health sizing keygen'
     COMPREPLY=()
     if [ "$COMP_CWORD" = 1 ]; then
         # shellcheck disable=SC2207 # no command has a blank in it
-        COMPREPLY=($(compgen -W 'serve demo dev get put del list du watch mirror export import restore stats peers check health sizing
-            keygen help version' -- "$word"))
+        COMPREPLY=($(compgen -W "$commands help version" -- "$word"))
+    elif [ "$command" = help ]; then
+        # shellcheck disable=SC2207
+        COMPREPLY=($(compgen -W "$commands settings" -- "$word"))
     elif [[ $word == -* ]]; then
         # shellcheck disable=SC2207
         COMPREPLY=($(compgen -W '--server --keys --prefix --separator --all --dry-run --encoded --null --json --values --changed --until

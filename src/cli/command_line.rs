@@ -7,8 +7,8 @@
 use super::dev_container::dev_host;
 use super::error::{CommandResult, usage};
 use super::guesses::{command_meant_by, options_meant_by};
-use super::help::{command_names, find_command};
-use super::options::{DURATION, OPTIONS, PREFIX_COMMANDS, commands_with, find_option};
+use super::help::{command_names, page_of};
+use super::options::{DURATION, OPTIONS, PREFIX_COMMANDS, find_option};
 use super::output::note;
 use crate::api::decoding::decode_path;
 use crate::config::{Config, SETTINGS, flag};
@@ -42,7 +42,7 @@ impl CommandLine {
 
         // In `rm -r`, the command is the first mistake.
         check_command(line.command())?;
-        read.map_err(|error| usage(describe(error)))?;
+        read.map_err(|error| usage(describe(error, &line)))?;
 
         // These work behind an alias that names a server, and behind any mistake.
         if matches!(line.command(), "help" | "version") {
@@ -128,9 +128,8 @@ impl CommandLine {
     /// one, or do not go together.
     fn check_options(&self) -> CommandResult {
         for option in OPTIONS.iter().filter(|option| self.has(option.name)) {
-            let commands = commands_with(option.name);
-            if !commands.contains(&self.command()) {
-                let commands = commands.join(", ");
+            if !option.commands.contains(&self.command()) {
+                let commands = option.commands.join(", ");
                 return Err(usage(format!("--{} is an option of {commands} only", option.name)));
             }
             if option.placeholder == Some(DURATION) {
@@ -256,7 +255,7 @@ fn read_arguments(mut parser: Parser, line: &mut CommandLine) -> Result<(), lexo
 }
 
 fn check_command(command: &str) -> CommandResult {
-    if find_command(command).is_some() || matches!(command, "help" | "version") {
+    if page_of(command).is_some() || matches!(command, "help" | "version") {
         return Ok(());
     }
 
@@ -346,7 +345,7 @@ fn looks_like_option(word: &str) -> bool {
 }
 
 /// Describes a parse error without quoting anything that may be a value: values can be secrets.
-fn describe(error: lexopt::Error) -> String {
+fn describe(error: lexopt::Error, line: &CommandLine) -> String {
     use lexopt::Error::{MissingValue, NonUnicodeValue, UnexpectedOption, UnexpectedValue};
 
     let may_be_value = |word: &str| word.len() > "-x".len() && !looks_like_option(word);
@@ -354,7 +353,7 @@ fn describe(error: lexopt::Error) -> String {
         UnexpectedOption(word) if may_be_value(&word) => {
             "an argument starts with a dash, but is not an option; put -- before it".into()
         }
-        UnexpectedOption(word) => format!("invalid option '{word}'; {}", advice_for(&word)),
+        UnexpectedOption(word) => format!("invalid option '{word}'; {}", advice_for(&word, line)),
         // For etcdctl, `--prefix` is a switch that follows the key.
         MissingValue { option: Some(option) } => {
             let known = long_name(&option).and_then(find_option);
@@ -363,18 +362,28 @@ fn describe(error: lexopt::Error) -> String {
         }
         UnexpectedValue { option, .. } => format!("{option} takes no value"),
         NonUnicodeValue(_) => "an argument is not UTF-8; pass such values on standard input".into(),
-        error => format!("{error}; see `gossip-sidecar --help`"),
+        error => format!("{error}; {}", pointer_to_help(line)),
     }
 }
 
-fn advice_for(unknown_option: &str) -> String {
+fn advice_for(unknown_option: &str, line: &CommandLine) -> String {
     if unknown_option == "--retry" {
         return "leave it out: mirror retries a failed --exec by itself".into();
     }
 
     let meant = options_meant_by(unknown_option.trim_start_matches('-'));
     if meant.is_empty() {
-        return "see `gossip-sidecar --help`".into();
+        return pointer_to_help(line);
     }
     format!("did you mean --{}?", meant.join(" or --"))
+}
+
+/// Names the help that lists the flags of the command, as far as the line has been read.
+fn pointer_to_help(line: &CommandLine) -> String {
+    let topic = match line.words.first().map(String::as_str) {
+        None => return "see `gossip-sidecar help` and `gossip-sidecar help settings`".into(),
+        Some("serve" | "dev" | "demo" | "sizing") => "settings",
+        Some(command) => command,
+    };
+    format!("see `gossip-sidecar help {topic}`")
 }

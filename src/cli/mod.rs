@@ -55,7 +55,7 @@ fn dispatch(line: &CommandLine) -> CommandResult {
 
     let arguments = line.arguments();
     match (line.command(), arguments.as_slice()) {
-        ("help", topic) => print(help::help(topic.first().copied()).as_bytes()),
+        ("help", topic) => help::print_help(topic.first().copied()),
         ("version", []) => print(help::version().as_bytes()),
         ("serve" | "dev", []) => serve(line),
         #[cfg(feature = "processes")]

@@ -31,7 +31,7 @@ pub const MAX_HTTP_THREADS: usize = 4;
 /// Responses of this size are allowed even if `MAX_VALUE_BYTES` is tiny.
 const MIN_RESPONSE_BYTES: usize = 64 * 1024;
 
-/// The parsed settings. [`SETTINGS`](super::SETTINGS) explains each of them.
+/// The parsed settings. `gossip-sidecar help settings` explains each of them.
 /// `None` stands for an empty setting, or for `auto`.
 #[derive(Clone, Debug)]
 pub struct Config {

@@ -1,7 +1,6 @@
 //! The documents say what the program does.
 
 use gossip_sidecar::internals::api::ProblemKind;
-use gossip_sidecar::internals::config::SETTINGS;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,27 +16,6 @@ fn root() -> &'static Path {
 /// The parts of a Markdown text that stand in backticks.
 fn code_spans(text: &str) -> impl Iterator<Item = &str> {
     text.split('`').skip(1).step_by(2)
-}
-
-#[test]
-fn the_manual_lists_the_actual_settings() {
-    let rows: Vec<&str> = include_str!("../../docs/SETTINGS.md")
-        .lines()
-        .skip_while(|line| *line != "| variable | meaning | default |")
-        .skip(2)
-        .take_while(|line| line.starts_with('|'))
-        .collect();
-    let wanted: Vec<String> = SETTINGS
-        .iter()
-        .map(|setting| {
-            let default = match setting.default {
-                "" => String::new(),
-                default => format!("`{default}`"),
-            };
-            format!("| `{}` | {} | {default} |", setting.name, setting.help)
-        })
-        .collect();
-    assert_eq!(rows, wanted);
 }
 
 #[test]

@@ -139,7 +139,7 @@ fn the_words_of_other_programs_get_ours() {
         ("delete a", "did you mean del?"),
         ("GET a", "did you mean get?"),
         ("exprot", "did you mean export?"),
-        ("fetch a", "the commands are serve, "),
+        ("fetch a", "the commands are get, "),
         ("get flags/ --prefix", "write --prefix PREFIX"),
         ("del flags/ --prefix --dry-run", "--prefix PREFIX"),
         ("del flags/ --recursive", "did you mean --prefix?"),

@@ -7,6 +7,7 @@ mod running;
 
 mod settings;
 mod arguments;
+mod help;
 mod client;
 mod check;
 mod room;

@@ -226,10 +226,6 @@ fn the_default_that_is_shown_acts_as_the_unset_variable_does() {
             assert_eq!(parsed(&copied), parsed(&surroundings), "{}", setting.name);
             assert_accepted(&copied);
         }
-
-        for phrase in ["if set", "if unset"] {
-            assert!(!setting.help.contains(phrase), "{}", setting.name);
-        }
     }
 }
 

@@ -1,8 +1,8 @@
 //! The commands that read, write and follow values, their exit codes, and shell completion.
 
 use super::running::Running;
-use super::{assert_fails, assert_notes, run_client, stderr, stdout, stdout_of};
-use crate::support::{Node, binary_path, clean_command, eventually, run, same};
+use super::{assert_fails, assert_notes, help, run_client, stderr, stdout, stdout_of};
+use crate::support::{Node, binary_path, clean_command, eventually, same};
 use std::fs;
 use std::path::Path;
 
@@ -257,17 +257,13 @@ fn the_shells_complete_commands_options_and_keys() {
     assert_eq!(complete(&node, "gossip-sidecar get flags/o"), "flags/old\\ shop\n");
 
     // The script knows every command and option that the help lists.
-    let mirror_help = stdout(&run(&["help", "mirror"], &[]));
-    let (_, mirror_options) = mirror_help.split_once("Options:").expect("`mirror` has options");
-    let help = stdout(&run(&["--help"], &[])) + mirror_options;
     let script = fs::read_to_string(COMPLETION_SCRIPT).expect("it is a file of the project");
-    for line in help.lines().filter_map(|line| line.strip_prefix("  ")) {
-        let word = line.split(' ').next().unwrap_or_default();
-        let is_option = word.starts_with("--");
-        let is_command = !word.is_empty() && word == word.to_lowercase();
-        if is_option || is_command {
-            assert!(script.contains(word), "{word} is not completed");
+    let known: Vec<&str> = script.split([' ', '\n', '\'', '"']).collect();
+    for command in help::commands() {
+        for word in [help::options_of(&command), vec![command]].concat() {
+            assert!(known.contains(&word.as_str()), "{word} is not completed");
         }
     }
+    assert_eq!(complete(&node, "gossip-sidecar help se"), "serve\nsettings\n");
     eventually("nothing blocks", || same(node.count("blockedRequests"), 0));
 }
