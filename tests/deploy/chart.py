@@ -28,6 +28,7 @@ from harness.manifests import (
 )
 from harness.pages import block, blocks
 from harness.report import run_tests, same, suite, tests_in
+from harness.settings import all_settings, written_defaults
 
 BINARY = Path(sys.argv[1]).resolve()
 PATCH = ROOT / "deploy/example/helm.patch"
@@ -366,9 +367,8 @@ def test_memory(chart):
     chart.same("sizes in either spelling suit both Kubernetes and the program", [limits, bool(needed_memory(objects))], [["64Mi", "38Mi"], True])
 
 
-def test_defaults_that_are_copied_from_the_manual(chart):
-    rows = re.findall(r"^\| `(\w+)` \|.*\| `(.+)` \|$", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE)
-    defaults = {name: default for name, default in rows if name not in OWN_SETTINGS}
+def test_defaults_that_are_copied_from_the_help(chart):
+    defaults = {name: default for name, default in written_defaults(BINARY).items() if name not in OWN_SETTINGS}
     chart.same("READY_TIMEOUT is among them", defaults["READY_TIMEOUT"], "auto")
 
     usual, copied = chart.render({}), chart.render({"settings": defaults})
@@ -671,7 +671,7 @@ def check_files():
     same("and overrides no default", list(values_on_page("a published chart")["gossip-sidecar"]), ["image"])
 
     schema = json.loads((ROOT / "deploy/helm/values.schema.json").read_text())
-    documented = set(re.findall(r"^\| `([A-Z_]+)` \|", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))
+    documented = set(all_settings(BINARY))
     same("the schema knows every other setting", set(schema["properties"]["settings"]["properties"]), documented - OWN_SETTINGS)
 
 

@@ -15,6 +15,7 @@ import termios
 from harness import HANG_LIMIT_SECS, ROOT
 from harness.commands import attempt, run
 from harness.report import check, eventually, same
+from harness.settings import all_settings, written_defaults
 from harness.sidecar import Sidecar, new_ip, request
 from harness.stage import Stage
 from harness.wait import until
@@ -325,8 +326,8 @@ def test_ipv6_and_probes():
 
 
 def test_settings():
-    """The names come from the manual, so that a new setting is tested too."""
-    names = set(re.findall(r"^\| `(\w+)` \|", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))
+    """The names come from the help, so that a new setting is tested too."""
+    names = set(all_settings(SIDECAR))
     documented = set(re.findall(r"`([A-Z_]+)`", (ROOT / "docs/MINIMAL.md").read_text())) & names
     in_manifest = set(re.findall(r"^ +- name: ([A-Z_]+)$", (ROOT / "k8s-deploy.yaml").read_text(), re.MULTILINE)) & names
 
@@ -337,6 +338,6 @@ def test_settings():
     check(len(in_manifest) > 5 and in_manifest <= honoured, "the manifest's settings are honoured", in_manifest - honoured)
     same("all others are refused by name, unless the page lists them", honoured - in_manifest, documented - in_manifest)
 
-    defaults = dict(re.findall(r"^\| `(\w+)` \|.*\| `(.+)` \|$", (ROOT / "docs/SETTINGS.md").read_text(), re.MULTILINE))
+    defaults = written_defaults(SIDECAR)
     check(defaults.keys() - honoured, "some settings that it refuses have a default", defaults)
     same("no default is refused", attempt(MINIMAL, "--version", env=defaults).stderr, "")

@@ -40,9 +40,9 @@ for setting in CLIENT_BIND=0.0.0.0 'CLUSTER=a b' TOMBSTONE_TTL=100y PEER_PORT=ma
     check $? "the minimal node refuses $setting: $error"
 done
 
-# The names come from the manual, so that a new setting of these kinds is tested too.
-protections=$(grep -oP '^\| `\K\w*(TOKEN|SNAPSHOT)\w*' "$(dirname "${BASH_SOURCE[0]}")/../../docs/SETTINGS.md")
-check $? "the manual lists settings for tokens and snapshots"
+# The names come from the help, so that a new setting of these kinds is tested too.
+protections=$("$binary" help settings | grep -oP '^  \K\w*(TOKEN|SNAPSHOT)\w*(?==)')
+check $? "the help lists settings for tokens and snapshots"
 for name in $protections; do
     error=$(run_briefly "$name=secret" "$minimal")
     [[ $? = 1 && $error = *"$name is set"*'run the sidecar'* && $error != *secret* ]]
