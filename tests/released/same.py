@@ -20,6 +20,7 @@ from pathlib import Path
 
 from harness import HANG_LIMIT_SECS
 from harness.report import check
+from harness.settings import all_settings
 from harness.wait import until
 from sidecar import FILES, NET, Sidecar, comes_true, compare, file, finish, run
 
@@ -118,25 +119,30 @@ def flag(name):
 # --- what they say of themselves --------------------------------------------------------------------------------------
 
 
-def whole_help(binary):
-    """--help, and the options that it leaves to `help mirror`."""
-    options = re.findall(rb"^  --.*\n", run(binary, ["help", "mirror"])[1], re.MULTILINE)
-    return run(binary, ["--help"])[1] + b"".join(options)
-
-
 def words_of_help(binary):
-    """The commands, options and settings that --help lists, each at the beginning of a line."""
-    return re.findall(r"^  (--[\w-]+|\w+)(?= )", whole_help(binary).decode(), re.MULTILINE)
+    """The commands, options and settings that the help lists on any of its pages, each at the beginning of a line."""
+
+    def entries(*topic):
+        return re.findall(r"^  (--[\w-]+|\w+)(?=[ =])", run(binary, ["help", *topic])[1].decode(), re.MULTILINE)
+
+    commands = [word for word in entries() if word.isalpha() and word.islower()]
+    on_pages = [word for topic in [*commands, "settings"] for word in entries(topic) if word.startswith("--") or word.isupper()]
+    return {*entries(), *on_pages}
+
+
+def released_defaults():
+    """The release shows each default in brackets, at the end of a line of --help."""
+    rows = re.findall(r"^  ([A-Z_]+) .* \[(.*)\]$", run(OLD, ["--help"])[1].decode(), re.MULTILINE)
+    return {name: "" if default == "none" else default for name, default in rows}
 
 
 def texts(binary):
-    """The lines of --help and of the pages of a sidecar with one key, with numbers and ids masked."""
-    # The wording of a setting's or a metric's help is no interface. Its name, and a setting's default, are.
-    found = {"--help": re.sub(rb"^(  [A-Z_]+) .*( \[.*\])$", rb"\1\2", whole_help(binary), flags=re.MULTILINE)}
+    """The lines of the pages of a sidecar with one key, with numbers and ids masked."""
     with Sidecar(binary, 249, {"CLIENT_PORT": "8081", "GOSSIP_KEY_FILE": ONE_KEY}) as sidecar:
         sidecar.wait_until_ready()
         sidecar.request("PUT", "/map/greeting", b"hello")
-        found |= {page: sidecar.request("GET", page)[1] for page in ["/stats", "/metrics", "/"]}
+        found = {page: sidecar.request("GET", page)[1] for page in ["/stats", "/metrics", "/"]}
+    # The wording of a metric's help is no interface. Its name is.
     found["/metrics"] = re.sub(rb"^(# HELP \S+) .*", rb"\1", found["/metrics"], flags=re.MULTILINE)
     # Nor are the page's markup and style. What it says is.
     found["/"] = re.sub(rb"<style>.*</style>|<[^>]*>", b" ", found["/"], flags=re.DOTALL)
@@ -692,7 +698,9 @@ def minimal_program(binary, place):
 
 # --- all of it --------------------------------------------------------------------------------------------------------
 
-compare("--help lists every command, option and setting", set(words_of_help(OLD)), set(words_of_help(NEW)))
+compare("--help lists every command, option and setting", words_of_help(OLD), words_of_help(NEW))
+check(released_defaults(), "the release shows defaults")
+compare("--help shows the same defaults", released_defaults(), all_settings(NEW))
 compare("a changed line is noticed, and an addition is not", ["c d"], lost_lines(["a b", "c d"], ["new", "a x b", "d c"]))
 new_texts = texts(NEW)
 for name, lines in texts(OLD).items():
