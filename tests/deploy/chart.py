@@ -32,8 +32,9 @@ from harness.settings import all_settings, written_defaults
 
 BINARY = Path(sys.argv[1]).resolve()
 PATCH = ROOT / "deploy/example/helm.patch"
-PAGE = (ROOT / "docs/HELM.md").read_text()
-*SHAPES, AFFINITY_SHAPE = blocks("docs/HELM.md", "diff")
+PAGES = ["docs/HELM.md", "docs/internals/CHART.md"]
+TEXT = "".join((ROOT / page).read_text() for page in PAGES)
+*SHAPES, AFFINITY_SHAPE = (it for page in PAGES for it in blocks(page, "diff"))
 ANNOTATIONS = '      annotations: {{- include "gossip-sidecar.annotations" . | nindent 8 }}\n'
 
 # The settings that have values of their own.
@@ -136,12 +137,13 @@ spec:
 
 
 def values_on_page(words):
-    return yaml.safe_load(block("docs/HELM.md", words, "yaml"))
+    [found] = [it for page in PAGES for it in blocks(page, "yaml") if words in it]
+    return yaml.safe_load(found)
 
 
 def advice(words):
     """The values in the one row of the page's table that has these words."""
-    [found] = re.findall(rf"^\| .*{words}.* \| `(.*)` \|$", PAGE, re.MULTILINE)
+    [found] = re.findall(rf"^\| .*{words}.* \| `(.*)` \|$", TEXT, re.MULTILINE)
     return yaml.safe_load(found)
 
 
@@ -189,7 +191,7 @@ class Chart:
 
     @classmethod
     def example(cls, helm, top):
-        """Pastes the page's first block where the README has left the reader: in the folder that holds the clone."""
+        """Pastes the page's first block in the folder that holds the clone."""
         folder = top / helm
         shutil.copytree(ROOT / "deploy", folder / "gossip-sidecar/deploy")
 
@@ -298,7 +300,7 @@ def test_second_budget(chart):
     for own in [{"pdb": True}, {"pdb": {"create": True}}, {"podDisruptionBudget": {"enabled": True}}, {"pdb": {"minAvailable": 1}}]:
         chart.same(f"{own} is taken for a second budget", "podDisruptionBudget.enabled to false" in chart.refusal({}, **own), True)
 
-    [both] = re.findall(r"`(podDisruptionBudget: [^`]*)` keeps both", PAGE)
+    [both] = re.findall(r"`(podDisruptionBudget: [^`]*)` keeps both", TEXT)
     found = [has_budget(it, pdb={"create": True}) for it in [advice("already covers the pods"), yaml.safe_load(both)]]
     chart.same("one of the page's lines drops ours, and the other keeps it", found, [False, True])
 
@@ -515,8 +517,8 @@ def test_switch(chart):
     off = advice("no sidecar")
     chart.same("turned off, nothing is left", "gossip-" in chart.text(off | {"mesh": {"enabled": True}}), False)
 
-    [condition] = re.findall(r"`condition: (.*?)`", PAGE)
-    [guard] = re.findall(r"`({{- if .*?)`", PAGE)
+    [condition] = re.findall(r"`condition: (.*?)`", TEXT)
+    [guard] = re.findall(r"`({{- if .*?)`", TEXT)
     optional = chart.another("my-shop", guard + '{{ include "gossip-sidecar.objects" . }}{{ end }}', condition=condition)
     chart.same("it can be a condition", ["Service" in optional.render(it) for it in [{}, {"enabled": True}, off]], [True, True, False])
 
@@ -580,7 +582,7 @@ def test_mirror_options(chart):
         limits = [it["resources"]["limits"]["memory"] for it in containers_of(objects).values()]
         chart.same(f"the mirror fits a value of {size}", limits[1:], [memory] * 2)
 
-    [line] = re.findall(r"`(shareProcessNamespace: .*?)`", PAGE)
+    [line] = re.findall(r"`(shareProcessNamespace: .*?)`", TEXT)
     template = deployment_of(SHAPES[0], "+").replace("initContainers:", f"{line}\n      initContainers:")
     sharing = chart.another("my-shop", template)
     signalling = values_on_page("process: nginx")["gossip-sidecar"]
@@ -597,7 +599,7 @@ def test_mirror_options(chart):
 
 
 def test_shared_maps(chart):
-    [objects] = blocks("docs/HELM.md", "text")
+    [objects] = blocks("docs/internals/CHART.md", "text")
     deployments = [DEPLOYMENT_TEMPLATE.replace("PART", part) for part in ["web", "worker"]]
     shop = chart.another("shop", "\n---\n".join([objects, *deployments]))
 
@@ -635,7 +637,7 @@ def test_foreign_subchart(chart):
         printed = umbrella.refusal(values, web=copies).partition("earlier copy:\n\n")[2].partition("\n\nUse --debug")[0]
         return yaml.safe_load(printed)["web"]
 
-    values = yaml.safe_load(block("docs/internals/MANIFESTS.md", "copyTo"))["gossip-sidecar"]
+    values = values_on_page("copyTo")["gossip-sidecar"]
     values |= {"mirror": [{"prefix": "a/"}], "mesh": {"enabled": True}}
     values["copyTo"]["annotations"] = "web.podAnnotations"
     copies = corrections(values, {})
@@ -667,7 +669,7 @@ def check_files():
     same("the example adds at most ten lines", len(added) <= 10, True)
 
     [dependency] = [line for line in added if "file://" in line]
-    same("the page has the same path to the library chart", dependency in PAGE, True)
+    same("the page has the same path to the library chart", dependency in TEXT, True)
     same("and overrides no default", list(values_on_page("a published chart")["gossip-sidecar"]), ["image"])
 
     schema = json.loads((ROOT / "deploy/helm/values.schema.json").read_text())

@@ -1,17 +1,14 @@
 //! The documents say what the program does.
 
+use crate::links::{pages, root};
 use gossip_sidecar::internals::api::ProblemKind;
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 const AUDIT: &str = include_str!("../../docs/internals/AUDIT.md");
 const PROBLEMS: &str = include_str!("../../docs/PROBLEMS.md");
 const CARGO: &str = include_str!("../../Cargo.toml");
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
 
 /// The parts of a Markdown text that stand in backticks.
 fn code_spans(text: &str) -> impl Iterator<Item = &str> {
@@ -59,7 +56,8 @@ fn the_manual_has_a_cure_for_each_problem() {
 
 /// The middle column of the table of cures: names of problems in bold, and log lines.
 fn messages_with_a_cure() -> impl Iterator<Item = &'static str> {
-    let rows = PROBLEMS.lines().filter(|line| line.starts_with('|'));
+    let (_, tables) = PROBLEMS.split_once("## Symptoms and cures").expect("there are cures");
+    let rows = tables.lines().filter(|line| line.starts_with('|'));
     rows.skip(2).filter_map(|row| row.split('|').nth(2))
 }
 
@@ -158,9 +156,9 @@ fn the_version_is_the_same_everywhere() {
         "deploy/plain.yaml",
         "compose.yaml",
         "Dockerfile.scratch",
-        "README.md",
-        "docs/DEVELOPMENT.md",
+        "examples/README.md",
         "docs/HELM.md",
+        "docs/INSTALL.md",
         "docs/MINIMAL.md",
         "docs/openapi.yaml",
         "fuzz/Cargo.lock",
@@ -196,74 +194,4 @@ fn named_versions(text: &str) -> Vec<&str> {
     });
 
     versions.filter(|version| !version.is_empty()).collect()
-}
-
-fn pages() -> impl Iterator<Item = PathBuf> {
-    ["", "deploy", "docs", "docs/internals", "tests"].into_iter().flat_map(|folder| {
-        let files = fs::read_dir(root().join(folder)).unwrap().map(|file| file.unwrap().path());
-        files.filter(|path| path.extension().is_some_and(|extension| extension == "md"))
-    })
-}
-
-#[test]
-fn links_lead_to_files_and_headings_that_exist() {
-    let mut links = 0;
-    // The other pages in `bench` are templates, whose links lead from `docs`.
-    for page in pages().chain([root().join("bench/README.md")]) {
-        let text = fs::read_to_string(&page).unwrap();
-        for target in local_link_targets(&text) {
-            assert_target_exists(&page, target);
-            links += 1;
-        }
-    }
-
-    assert!(links > 100, "{links} links were found");
-}
-
-/// Released sources, manifests and charts name these, and their copies cannot be changed.
-#[test]
-fn released_addresses_still_exist() {
-    for address in [
-        "docs/API.md",
-        "docs/ARCHITECTURE.md",
-        "docs/ENCRYPTION.md",
-        "docs/HELM.md",
-        "docs/KUBERNETES.md#the-network-policy",
-        "docs/METRICS.md",
-        "docs/RELIABILITY.md",
-        "docs/SETTINGS.md",
-        "docs/SNAPSHOTS.md",
-    ] {
-        assert_target_exists(&root().join("README.md"), address);
-    }
-}
-
-fn local_link_targets(text: &str) -> impl Iterator<Item = &str> {
-    let links = text.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
-    links.map(|(target, _)| target).filter(|target| !target.starts_with("https://"))
-}
-
-fn assert_target_exists(page: &Path, target: &str) {
-    let (file, heading) = target.split_once('#').unwrap_or((target, ""));
-    let path = if file.is_empty() { page.to_owned() } else { page.with_file_name(file) };
-    assert!(path.exists(), "{} links to {target}, which does not exist", page.display());
-
-    if !heading.is_empty() {
-        let has_heading = headings(&path).contains(&heading.to_owned());
-        assert!(has_heading, "{} links to {target}, which has no such heading", page.display());
-    }
-}
-
-/// The headings of a page, as links name them, and the anchors that keep their former names.
-fn headings(page: &Path) -> Vec<String> {
-    let text = fs::read_to_string(page).unwrap();
-    let titles =
-        text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_matches(['#', ' ']));
-    let to_anchor = |title: &str| {
-        let kept = title.chars().filter(|&c| c.is_alphanumeric() || "-_ ".contains(c));
-        kept.collect::<String>().to_lowercase().replace(' ', "-")
-    };
-
-    let former = text.lines().filter_map(|line| line.strip_prefix("<a id=\"")?.split('"').next());
-    titles.chain(former).map(to_anchor).collect()
 }

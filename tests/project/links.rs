@@ -16,9 +16,9 @@ pub fn root() -> &'static Path {
 fn files_below(path: PathBuf) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(&path) else { return vec![path] };
 
-    let searched = entries.map(Result::unwrap).filter(|entry| {
-        !NOT_SEARCHED.iter().any(|name| entry.file_name() == *name)
-    });
+    let searched = entries
+        .map(Result::unwrap)
+        .filter(|entry| !NOT_SEARCHED.iter().any(|name| entry.file_name() == *name));
     searched.flat_map(|entry| files_below(entry.path())).collect()
 }
 
