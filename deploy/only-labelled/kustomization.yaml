@@ -7,7 +7,7 @@
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
-# Exactly one workload is `main`, and Jobs and CronJobs get no role: docs/INSTALL.md#several-workloads.
+# docs/INSTALL.md#several-workloads has the rules.
 #
 # ../sidecar cannot select by the label, because a lone workload needs none. So it skips the bystanders, the workloads that get the
 # annotation below. That key is one of the few that kustomize removes at the end of a build.
