@@ -163,15 +163,15 @@ def test_the_empty_list_of_patches_can_go():
     same("and renders the same", deploy(nested(document, shortened)), deploy(nested(document)))
 
 
-def test_the_claim_joins_the_workloads_wave():
+def test_the_claims_join_the_workloads_wave():
     document = workload(name="my-shop", annotations={WAVE: "2"})
 
     for patch, wave in [("", None), (block(PAGE, WAVE), "2")]:
-        [claim] = of_kind("PersistentVolumeClaim", deploy(nested(document, with_claim(NESTED) + patch)))
-        annotations = claim["metadata"]["annotations"]
+        claims = of_kind("PersistentVolumeClaim", deploy(nested(document, with_claim(NESTED) + patch)))
+        annotations = [it["metadata"]["annotations"] for it in claims]
 
-        same(f"{'with' if patch else 'without'} the patch, the claim's wave is {wave}", annotations.get(WAVE), wave)
-        same("and Argo CD does not prune the claim", annotations["argocd.argoproj.io/sync-options"], "Prune=false")
+        same(f"{'with' if patch else 'without'} the patch, both claims' wave is {wave}", [it.get(WAVE) for it in annotations], [wave] * 2)
+        same("and Argo CD prunes neither", [it["argocd.argoproj.io/sync-options"] for it in annotations], ["Prune=false"] * 2)
 
 
 class QuietHandler(http.server.SimpleHTTPRequestHandler):
