@@ -14,12 +14,12 @@ PLOTS = "benchmarks"
 PANEL_PX, LABEL_PX, BAR_PX, ROW_PX, MARGIN_PX = 290, 120, 116, 17, 14
 
 
-def write(results, folder):
-    """Writes the page into the folder, and its plots into a subfolder."""
-    plots = folder / PLOTS
+def write(results, page):
+    """Writes the page, and its plots into a folder beside it."""
+    plots = page.with_name(PLOTS)
     plots.mkdir(parents=True, exist_ok=True)
 
-    (folder / "BENCHMARKS.md").write_text(Report(results, plots).fill(TEMPLATE.read_text()))
+    page.write_text(Report(results, plots).fill(TEMPLATE.read_text()))
 
 
 def number(value):

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The tests also name the pages of the last release, and the fuzzers' inputs are no text.
-const NOT_SEARCHED: [&str; 4] = [".git", "target", "tests", "fuzz"];
+/// The folder `tests` is left out, since it also names the pages of the last release.
+const FOLDERS: [&str; 7] = [".ci", ".github", "bench", "deploy", "docs", "examples", "src"];
 
 /// The links of this template lead from the page that is made of it.
 const TEMPLATE: &str = "bench/page.md";
@@ -13,13 +13,21 @@ pub fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn files_below(path: PathBuf) -> Vec<PathBuf> {
-    let Ok(entries) = fs::read_dir(&path) else { return vec![path] };
+fn entries_of(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path())
+}
 
-    let searched = entries
-        .map(Result::unwrap)
-        .filter(|entry| !NOT_SEARCHED.iter().any(|name| entry.file_name() == *name));
-    searched.flat_map(|entry| files_below(entry.path())).collect()
+fn files_below(path: PathBuf) -> Vec<PathBuf> {
+    if path.is_file() {
+        return vec![path];
+    }
+
+    entries_of(&path).filter(|entry| !entry.ends_with("target")).flat_map(files_below).collect()
+}
+
+fn files() -> impl Iterator<Item = PathBuf> {
+    let at_the_top = entries_of(root()).filter(|entry| entry.is_file());
+    at_the_top.chain(FOLDERS.iter().flat_map(|folder| files_below(root().join(folder))))
 }
 
 fn is_page(path: &Path) -> bool {
@@ -27,10 +35,8 @@ fn is_page(path: &Path) -> bool {
 }
 
 pub fn pages() -> impl Iterator<Item = PathBuf> {
-    let searched = files_below(root().into()).into_iter().filter(|path| is_page(path));
     let others = ["tests/README.md", "fuzz/README.md"].map(|page| root().join(page));
-
-    searched.filter(|page| !page.ends_with(TEMPLATE)).chain(others)
+    files().filter(|file| is_page(file) && !file.ends_with(TEMPLATE)).chain(others)
 }
 
 #[test]
@@ -53,10 +59,10 @@ fn messages_alerts_and_comments_name_pages_and_headings_that_exist() {
     assert!(!leads_somewhere(&top, "docs/GONE.md") && !leads_somewhere(&top, "docs/API.md#gone"));
 
     let mut mentions = 0;
-    for file in files_below(root().into()).iter().filter(|file| !is_page(file)) {
-        let bytes = fs::read(file).unwrap();
+    for file in files().filter(|file| !is_page(file)) {
+        let bytes = fs::read(&file).unwrap();
         for target in named_pages(&String::from_utf8_lossy(&bytes)) {
-            let exists = leads_somewhere(&top, target) || leads_somewhere(file, target);
+            let exists = leads_somewhere(&top, target) || leads_somewhere(&file, target);
             assert!(exists, "{} names {target}", file.display());
             mentions += 1;
         }

@@ -149,7 +149,7 @@ for script in "$scratch"/blocks/*.sh; do
         source "$script"
     ) </dev/null >/dev/null 2>"$scratch/errors"
     status=$?
-    complaints=$(grep -vE '^gossip-sidecar: (.*\b1 key|the map began empty)' "$scratch/errors")
+    complaints=$(grep -vE '^gossip-sidecar: ((exported|imported|restored|deleted) [0-9]+ key|the map began empty)' "$scratch/errors")
     same "$status$complaints" 0 "the commands of $(basename "$script" .sh)"
 done
 finish
