@@ -185,13 +185,13 @@ def test_a_name_that_is_too_long_fails_the_build():
     same("a name of 38 gives the longest that a CronJob may have", max(len(it["metadata"]["name"]) for it in cronjobs), 52)
 
 
-def test_the_manuals_patches_leave_the_backup_alone():
+def test_the_manuals_other_patches_leave_the_backup_alone():
     components = [*INSTALL, "mirror", "one-per-node", "snapshots/node"]
     application = [shop(metadata={"namespace": "prod"})]
     unpatched = backup_in(kustomize(layer(application, components)))
 
     for patches in documented_patches("target"):
-        if "my-shop-v2-gossip" not in str(patches):
+        if not re.search("my-shop-v2-gossip|backup-of", str(patches)):
             found = backup_in(kustomize(layer(application, components, patches=patches)))
             same(f"a patch for {patches[0]['target']} leaves the backup alone", found, unpatched)
 
