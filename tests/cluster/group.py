@@ -297,7 +297,9 @@ class Group:
     # --- checks ---
 
     def map_of(self, pod):
-        return parse_export(self.sidecar("export", pod=pod))
+        """Also of a pod that has given up waiting for a dead one. Its export fails, but prints the keys that it has."""
+        done = self.try_sidecar("export", pod=pod)
+        return parse_export(done.stdout if "may lack keys" in done.stderr else output_of(done))
 
     def latecomers(self):
         """The applications that started after the landmark was written, and whether each found it."""
