@@ -336,7 +336,7 @@ def check_size_of_counters(group):
     # A counter lives for up to two windows.
     needed = 2 * pod.stat("storeBytes")
     customers = int(re.search(r"count ([\d ]+) active customers", TEXT)[1].replace(" ", ""))
-    advised = int(re.search(r"by (\d+) bytes for each further", TEXT)[1])
+    advised = int(re.search(r"by (\d+) bytes for each\s+further", TEXT)[1])
     check(needed <= advised and 3 * customers * needed <= 4 << 20, "rate limit: the page's sizes suffice", f"{needed} bytes")
 
 
