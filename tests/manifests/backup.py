@@ -190,8 +190,9 @@ def test_the_manuals_other_patches_leave_the_backup_alone():
     application = [shop(metadata={"namespace": "prod"})]
     unpatched = backup_in(kustomize(layer(application, components)))
 
-    for patches in documented_patches("target"):
-        if not re.search("my-shop-v2-gossip|backup-of", str(patches)):
+    for documented in documented_patches("target"):
+        patches = [it for it in documented if "backup-of" not in str(it["target"])]
+        if patches and "my-shop-v2-gossip" not in str(patches):
             found = backup_in(kustomize(layer(application, components, patches=patches)))
             same(f"a patch for {patches[0]['target']} leaves the backup alone", found, unpatched)
 

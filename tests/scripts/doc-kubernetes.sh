@@ -63,7 +63,7 @@ docker() {
 helm() { :; }
 
 # way-back.sh runs this one. Here it only has to give the next command its input.
-examples/rewind.sh() { "$binary" export --server "$net.1:8081"; }
+examples/rewind.sh() { "$binary" export greeting --server "$net.1:8081"; }
 
 # render: completes the kustomization on standard input with the keys that it lacks, and prints the manifests.
 render() {
@@ -140,6 +140,8 @@ same "$key_bytes" "$("$binary" keygen | wc -c)" "the install puts a key into its
 same "$(find . -name '*.keys')" '' "and leaves no key file"
 
 for script in "$scratch"/blocks/*.sh; do
+    [[ $script != *RECIPES* ]] || same "$(put_text 1 sessions/ann in)" 201 "the recipe has a session to delete"
+
     # `set -e` ignores failures before && and in the head of a loop, but they write to standard error.
     (
         set -e
@@ -149,7 +151,7 @@ for script in "$scratch"/blocks/*.sh; do
         source "$script"
     ) </dev/null >/dev/null 2>"$scratch/errors"
     status=$?
-    complaints=$(grep -vE '^gossip-sidecar: ((exported|imported|restored|deleted) [0-9]+ key|the map began empty)' "$scratch/errors")
+    complaints=$(grep -vE '^gossip-sidecar: (.*\b1 key|the map began empty)' "$scratch/errors")
     same "$status$complaints" 0 "the commands of $(basename "$script" .sh)"
 done
 finish

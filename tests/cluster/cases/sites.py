@@ -202,6 +202,7 @@ def survive_drain_of_each_node(group):
 
         [pod] = [it for it in group.pods_on(node) if not is_terminating(it)]
         group.check(is_ready(pod), f"the manual's last command has waited for the pod on {node.name}", pod["status"])
+        await_pod_on_each_node(group)
 
     check_survival(group, "a drain of each node")
     check_pods_are_new(group, "a drain of each node", old_names)
