@@ -69,6 +69,8 @@ check_lost_maps() {
 
 check_site() {
     local status=0
+
+    # A site that is offline would otherwise use up the timeout of each check.
     at_site get service "$group-gossip" >/dev/null || return
 
     check_pods || status=1
