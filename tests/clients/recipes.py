@@ -29,7 +29,7 @@ import requests
 from harness import HANG_LIMIT_SECS, ROOT
 from harness.commands import attempt, run
 from harness.demo import running_demo
-from harness.pages import blocks
+from harness.pages import block_among
 from harness.report import check, eventually, same, suite
 from harness.sidecar import NET, request
 from harness.stage import Stage
@@ -47,7 +47,7 @@ PODS = [f"{NET}.{place}" for place in (1, 2, 3)]
 
 def recipe(name, replacements=None):
     """The block that begins with the comment "# NAME", with the test's addresses and paths in place of the page's."""
-    [text] = [it for page in PAGES for it in blocks(page) if it.startswith(f"# {name}\n")]
+    text = block_among(PAGES, f"# {name}\n")
     for old, new in (replacements or {}).items():
         assert old in text, f"{name} lacks {old}"
         text = text.replace(old, str(new))

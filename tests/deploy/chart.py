@@ -26,7 +26,7 @@ from harness.manifests import (
     try_to_template,
     write_chart,
 )
-from harness.pages import block, blocks
+from harness.pages import block, block_among, blocks
 from harness.report import run_tests, same, suite, tests_in
 from harness.settings import all_settings, written_defaults
 
@@ -137,8 +137,7 @@ spec:
 
 
 def values_on_page(words):
-    [found] = [it for page in PAGES for it in blocks(page, "yaml") if words in it]
-    return yaml.safe_load(found)
+    return yaml.safe_load(block_among(PAGES, words, "yaml"))
 
 
 def advice(words):

@@ -4,7 +4,7 @@
     stage      ends whatever a test has started                wait       waits for a condition
     demo       starts `gossip-sidecar demo`                    commands   runs a command that ends by itself
     proxy      stands between a client and a sidecar           manifests  renders with kustomize and Helm
-    pages      takes code from the documents                    settings   reads names and defaults from the help
+    pages      takes code from the documents                   settings   reads names and defaults from the help
 
 A folder of tests has a link named `harness` to this one, so its scripts can be run directly, from anywhere.
 """

@@ -9,11 +9,15 @@ def blocks(page, language=r"\w+"):
     return re.findall(rf"^```{language}\n(.*?)^```", (ROOT / page).read_text(), re.DOTALL | re.MULTILINE)
 
 
-def block(page, words, language=r"\w+"):
-    """The one fenced block that has these words."""
-    found = [it for it in blocks(page, language) if words in it]
-    assert len(found) == 1, f"{page} has {len(found)} blocks with {words!r}, instead of one"
+def block_among(pages, words, language=r"\w+"):
+    """The one fenced block on all these pages that has these words."""
+    found = [it for page in pages for it in blocks(page, language) if words in it]
+    assert len(found) == 1, f"{pages} have {len(found)} blocks with {words!r}, instead of one"
     return found[0]
+
+
+def block(page, words, language=r"\w+"):
+    return block_among([page], words, language)
 
 
 def inline_code(page, words):

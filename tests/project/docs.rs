@@ -1,10 +1,9 @@
 //! The documents say what the program does.
 
-use crate::links::{pages, root};
+use crate::links::{files_below, pages, root};
 use gossip_sidecar::internals::api::ProblemKind;
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 
 const AUDIT: &str = include_str!("../../docs/internals/AUDIT.md");
 const PROBLEMS: &str = include_str!("../../docs/PROBLEMS.md");
@@ -33,7 +32,7 @@ fn each_dependency_has_a_reason() {
 
 #[test]
 fn the_explained_log_lines_are_in_the_source() {
-    let source = text_below(&root().join("src"));
+    let source = source_text();
     // Joins string literals that continue on the next line.
     let source: String = source.split("\\\n").map(str::trim_start).collect();
 
@@ -61,12 +60,9 @@ fn messages_with_a_cure() -> impl Iterator<Item = &'static str> {
     rows.skip(2).filter_map(|row| row.split('|').nth(2))
 }
 
-/// The text of a file, or of all files below a folder.
-fn text_below(path: &Path) -> String {
-    match fs::read_dir(path) {
-        Ok(files) => files.map(|file| text_below(&file.unwrap().path())).collect(),
-        Err(_) => fs::read_to_string(path).unwrap(),
-    }
+fn source_text() -> String {
+    let files = files_below(root().join("src"));
+    files.iter().map(|file| fs::read_to_string(file).unwrap()).collect()
 }
 
 #[test]
@@ -111,7 +107,7 @@ fn the_picture_of_an_exchange_shows_a_golden_transcript() {
 
 #[test]
 fn the_pictures_name_states_and_threads_that_exist() {
-    let source = text_below(&root().join("src"));
+    let source = source_text();
     let states = code_in_picture(include_str!("../../docs/internals/lifecycle.svg"));
     let threads_and_locks = code_in_picture(include_str!("../../docs/threads.svg"));
     assert!(states.len() > 5 && threads_and_locks.len() > 5);

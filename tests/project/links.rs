@@ -17,7 +17,7 @@ fn entries_of(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path())
 }
 
-fn files_below(path: PathBuf) -> Vec<PathBuf> {
+pub fn files_below(path: PathBuf) -> Vec<PathBuf> {
     if path.is_file() {
         return vec![path];
     }

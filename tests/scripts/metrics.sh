@@ -35,7 +35,7 @@ python3 tests/docs/timelines.py
 check $? "alerts pass over short outages, and that of a lost map comes and goes in time"
 
 same "$(grep -c 'summary: .*labels.gossip_sidecar_group' deploy/monitoring/alerts.yaml)" "$alerts" "every alert names its group"
-# tests/project/docs.rs follows the links.
+# tests/project/links.rs follows the links.
 same "$(grep -c '^ *runbook: docs/' deploy/monitoring/alerts.yaml)" "$alerts" "every alert names a place in the manual"
 same "$(grep -rl --include='*.yaml' --include='*.json' '\${[A-Za-z_]' deploy k8s-deploy.yaml)" '' "Flux finds no variable to substitute"
 

@@ -4,12 +4,11 @@ import contextlib
 import time
 
 import writes
-import yaml
 from case import case
 from cases.changes import await_fresh_answer
 from cases.existing_workloads import REPLACEMENT_START_SECS
+from cases.installations import follow_manual
 from group import is_terminating
-from harness.pages import CLUSTER_INSTALL
 from waits import until
 
 UNDO_WITHIN_SECS = 10
@@ -25,10 +24,8 @@ def keeping_the_map(group, what):
 
 
 def install_on_one_node(group, replicas):
-    group.create_key()
+    follow_manual(group)
     group.set_replicas(replicas)
-    group.give_application_own_folder()
-    group.write("kustomization.yaml", yaml.safe_load(CLUSTER_INSTALL))
 
     group.kubectl("cordon", group.rack.nodes[1].name)
     group.install()
