@@ -16,7 +16,7 @@ components:
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar
-    newTag: 0.11.0
+    newTag: 0.12.0
 patches:
   - patch: |
       apiVersion: apps/v1
