@@ -7,7 +7,7 @@
 mod support;
 
 use gossip_sidecar::internals::config::Config;
-use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Fresh, Next};
+use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeKind, Next, NotFrozen};
 use gossip_sidecar::internals::core::store::{
     Bucket, Entry, KnownToHave, Limits, Merged, Put, Store, Version, WallTime,
 };
@@ -279,7 +279,7 @@ fn exchange(stores: [&mut Store; 2]) {
                 let heard = sides[listener].receive(
                     stores[listener],
                     message,
-                    Fresh::IN_A_TEST,
+                    NotFrozen::IN_A_TEST,
                     support::WALL,
                 );
                 let _ = heard.expect("no side is refused");

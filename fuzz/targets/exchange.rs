@@ -4,7 +4,7 @@
 #![no_main]
 
 use gossip_sidecar::internals::core::exchange::{
-    Exchange, ExchangeKind, ExchangeParams, FULL_TURN_BYTES, Fresh, MAX_TURNS, Next, PushSupport,
+    Exchange, ExchangeKind, ExchangeParams, FULL_TURN_BYTES, NotFrozen, MAX_TURNS, Next, PushSupport,
     ResponderTrust, Summary,
 };
 use gossip_sidecar::internals::core::push::PushReader;
@@ -149,7 +149,7 @@ fn run_exchange(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry
         if matches!(message, Message::Keeps(_)) {
             continue;
         }
-        match exchange.receive(store, message, Fresh::IN_A_TEST, WALL) {
+        match exchange.receive(store, message, NotFrozen::IN_A_TEST, WALL) {
             Ok(Next::Listen) => {}
             Ok(Next::Speak) => {
                 turns += 1;
@@ -176,7 +176,7 @@ fn read_pushes(scene: &Scene, store: &mut Store, mut input: &[u8]) -> Vec<Entry>
             store,
             &params(scene.is_isolated),
             message,
-            Fresh::IN_A_TEST,
+            NotFrozen::IN_A_TEST,
             WALL,
             &mut Summary::default(),
         );
@@ -293,7 +293,7 @@ fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
         let mut input = &turn[..];
         while !input.is_empty() {
             let message = Message::read(&mut input).expect("a side reads what the other writes");
-            let next = listener.exchange.receive(listener.store, message, Fresh::IN_A_TEST, WALL);
+            let next = listener.exchange.receive(listener.store, message, NotFrozen::IN_A_TEST, WALL);
             if next.expect("neither side is refused") == Next::Over {
                 return;
             }

@@ -197,7 +197,7 @@ impl FeedSender {
         room: usize,
     ) -> Result<FeedStep, NeedsMemory> {
         let may_start = self.feed.is_none() && !node.may_lack_keys();
-        let mut store = node.store_after_others();
+        let mut store = node.lock_store_fairly();
         if may_start {
             let FeedRequest { scope, resume_from, .. } = &self.request;
             self.feed = Some(Feed::new(scope.clone(), *resume_from, &store));

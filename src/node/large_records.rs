@@ -1,4 +1,4 @@
-//! Keeps large records from saturating a slow network link.
+//! Keeps large records from saturating a slow network.
 //!
 //! Two nodes can each open an exchange with the other at the same time. Both exchanges would then
 //! carry the same large record, each at half the speed. So a node sends each peer only one large
@@ -13,10 +13,10 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 /// After a slow transfer has failed, the peer is sent no large record for this long. Most likely it
-/// is getting the record from others, which need the link.
+/// is getting the record from others, which need the bandwidth.
 const PAUSE_MS: u64 = 30_000;
 
-/// For this long after a slow transfer has last moved, the link counts as slow. It spans a pause.
+/// For this long after a slow transfer has last moved, the network counts as slow. It spans a pause.
 const SLOW_FOR_MS: u64 = PAUSE_MS + 15_000;
 
 /// The time until which a peer is occupied by a transfer that has not ended.
@@ -31,7 +31,7 @@ pub struct LargeRecordThrottle {
 }
 
 /// The right to send a large record to a peer, given back on drop.
-pub struct Transfer<'a> {
+pub struct SendSlot<'a> {
     throttle: &'a LargeRecordThrottle,
     peer: IpAddr,
     pause_until_ms: u64,
@@ -39,7 +39,7 @@ pub struct Transfer<'a> {
 
 impl LargeRecordThrottle {
     /// Waits up to `timeout` until the peer may be sent a large record.
-    pub fn begin(&self, peer: IpAddr, now_ms: u64, timeout: Duration) -> Option<Transfer<'_>> {
+    pub fn begin(&self, peer: IpAddr, now_ms: u64, timeout: Duration) -> Option<SendSlot<'_>> {
         let is_occupied = |occupied: &mut Vec<(IpAddr, u64)>| {
             occupied.retain(|&(_, until_ms)| now_ms < until_ms);
             occupied.iter().any(|&(other, _)| other == peer)
@@ -54,7 +54,7 @@ impl LargeRecordThrottle {
         if !peer.is_loopback() {
             occupied.push((peer, WHILE_SENDING));
         }
-        Some(Transfer { throttle: self, peer, pause_until_ms: 0 })
+        Some(SendSlot { throttle: self, peer, pause_until_ms: 0 })
     }
 
     /// Lets the peers whose transfers have failed be sent large records again.
@@ -68,18 +68,18 @@ impl LargeRecordThrottle {
     }
 
     /// Whether other traffic may be queueing behind a transfer, and so take seconds.
-    pub fn is_link_slow(&self, now_ms: u64) -> bool {
+    pub fn is_network_slow(&self, now_ms: u64) -> bool {
         now_ms < self.slow_until_ms.load(Relaxed)
     }
 }
 
-impl Transfer<'_> {
+impl SendSlot<'_> {
     pub fn end_with_pause(mut self, now_ms: u64) {
         self.pause_until_ms = now_ms + PAUSE_MS;
     }
 }
 
-impl Drop for Transfer<'_> {
+impl Drop for SendSlot<'_> {
     fn drop(&mut self) {
         let mut occupied = lock(&self.throttle.occupied);
         if let Some((_, until_ms)) = occupied.iter_mut().find(|(peer, _)| *peer == self.peer) {

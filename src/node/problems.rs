@@ -144,11 +144,11 @@ impl Inspection<'_> {
             ProblemKind::NotHeadless => self.not_headless(),
             ProblemKind::Refused => self.refused(),
             ProblemKind::KeysMissing => self.keys_missing(),
-            ProblemKind::PeersUnreachable if !self.is_link_slow() => self.peers_unreachable(),
+            ProblemKind::PeersUnreachable if !self.is_network_slow() => self.peers_unreachable(),
             ProblemKind::Proxied if self.node.is_proxied.load(Relaxed) => {
                 Some(Symptom::Pending(describe_proxy()))
             }
-            ProblemKind::SlowLink if self.is_link_slow() => self.peers_unreachable(),
+            ProblemKind::SlowLink if self.is_network_slow() => self.peers_unreachable(),
             ProblemKind::PeersUnreachable | ProblemKind::Proxied | ProblemKind::SlowLink => None,
             ProblemKind::ClockOffset => self.clock_fault.map(describe_clock_fault),
             ProblemKind::SnapshotFailing => self.overdue_save.clone().map(Symptom::Problem),
@@ -288,8 +288,8 @@ impl Inspection<'_> {
         self.failing_peers("no exchange with", |member| !is_refusing(member))
     }
 
-    fn is_link_slow(&self) -> bool {
-        self.node.large_records.is_link_slow(self.uptime_ms)
+    fn is_network_slow(&self) -> bool {
+        self.node.large_records.is_network_slow(self.uptime_ms)
     }
 
     fn full(&self) -> Option<Symptom> {

@@ -54,14 +54,14 @@ impl SharedStore {
             return LockedStore::new(self, store);
         }
 
-        self.lock_after_others()
+        self.lock_fairly()
     }
 
     /// Locks the store, but lets a thread that is already waiting go first.
     ///
     /// Use this for many steps in a row. With [`Self::lock`], each step would take the store again
     /// before the waiting thread has woken up.
-    pub fn lock_after_others(&self) -> LockedStore<'_> {
+    pub fn lock_fairly(&self) -> LockedStore<'_> {
         let mut waiters = lock(&self.waiters);
         while waiters.has_front_waiter {
             waiters.has_sleepers = true;
@@ -207,7 +207,7 @@ mod tests {
         // Many short rounds, since only the last unlock of a round can leave a thread behind.
         for _ in 0..300 {
             std::thread::scope(|scope| {
-                for lock in [SharedStore::lock, SharedStore::lock_after_others].repeat(4) {
+                for lock in [SharedStore::lock, SharedStore::lock_fairly].repeat(4) {
                     scope.spawn(move || write_three_times(lock));
                 }
             });
@@ -236,7 +236,7 @@ mod tests {
         for _ in 0..1_000 {
             let waiter_had_its_turn = AtomicBool::new(false);
             std::thread::scope(|scope| {
-                let step = shared.lock_after_others();
+                let step = shared.lock_fairly();
                 scope.spawn(|| {
                     let _store = shared.lock();
                     waiter_had_its_turn.store(true, SeqCst);
@@ -246,7 +246,7 @@ mod tests {
                 }
 
                 drop(step);
-                let _next_step = shared.lock_after_others();
+                let _next_step = shared.lock_fairly();
                 assert!(waiter_had_its_turn.load(SeqCst));
             });
         }

@@ -12,7 +12,7 @@ use crate::peer::admission::PeerSlot;
 use crate::peer::encrypted_stream::{EncryptedStream, Transport};
 use crate::peer::encryption::begins_frame;
 use crate::peer::error::ExchangeError;
-use crate::peer::transfer_limit::{Transfer, TransferLimit};
+use crate::peer::large_value_limit::{LargeValueLimit, LargeValueSlot};
 use socket2::SockRef;
 use std::io::{self, BufRead, Read, Write};
 use std::net::TcpStream;
@@ -34,8 +34,8 @@ const MAX_UNSENT_BYTES: u32 = 8 * 1024;
 
 const PLAIN_READ_BYTES: usize = 8 * 1024;
 
-static SENDING: TransferLimit = TransferLimit::new();
-static RECEIVING: TransferLimit = TransferLimit::new();
+static SENDING: LargeValueLimit = LargeValueLimit::new();
+static RECEIVING: LargeValueLimit = LargeValueLimit::new();
 
 pub struct BlockingConnection<'a> {
     socket: Socket<'a>,
@@ -70,8 +70,8 @@ struct Socket<'a> {
 #[derive(Default)]
 struct ExchangeTraffic {
     received_bytes: usize,
-    receiving: Option<Transfer<'static>>,
-    sending: Option<Transfer<'static>>,
+    receiving: Option<LargeValueSlot<'static>>,
+    sending: Option<LargeValueSlot<'static>>,
 }
 
 /// Opening and reusing a connection.
@@ -211,7 +211,10 @@ impl BlockingConnection<'_> {
 }
 
 /// Begins the transfer unless it has begun already. Returns whether it is running now.
-fn begin_once(transfer: &mut Option<Transfer<'static>>, limit: &'static TransferLimit) -> bool {
+fn begin_once(
+    transfer: &mut Option<LargeValueSlot<'static>>,
+    limit: &'static LargeValueLimit,
+) -> bool {
     if transfer.is_none() {
         *transfer = limit.begin(TRANSFER_WAIT);
     }

@@ -5,7 +5,7 @@
 //! Transfers are limited and take turns, so slow peers never hold the threads of short exchanges.
 
 use crate::node::Node;
-use crate::node::memory::TransferKind;
+use crate::node::memory::ThreadPurpose;
 use crate::sys::parking::{HeldThread, Parking, Until, Wait};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -25,8 +25,8 @@ pub const RECHECK_MS: u64 = 50;
 pub struct ThreadClaim {
     parking: Arc<Parking>,
     peer: IpAddr,
-    /// The limit under which the next transfer falls.
-    pub kind: TransferKind,
+    /// Decides which limit on threads applies to the next transfer.
+    pub purpose: ThreadPurpose,
     state: State,
 }
 
@@ -37,8 +37,13 @@ enum State {
 }
 
 impl ThreadClaim {
-    pub fn new(parking: &Arc<Parking>, peer: IpAddr, kind: TransferKind) -> Self {
-        Self { parking: parking.clone(), peer: peer.to_canonical(), kind, state: State::Unwanted }
+    pub fn new(parking: &Arc<Parking>, peer: IpAddr, purpose: ThreadPurpose) -> Self {
+        Self {
+            parking: parking.clone(),
+            peer: peer.to_canonical(),
+            purpose,
+            state: State::Unwanted,
+        }
     }
 
     pub fn is_held(&self) -> bool {
@@ -51,7 +56,8 @@ impl ThreadClaim {
             return true;
         }
 
-        if let Some(permit) = node.memory.peers.admit_transfer(self.kind, node.is_member(self.peer))
+        if let Some(permit) =
+            node.memory.peers.admit_transfer(self.purpose, node.is_member(self.peer))
         {
             self.state = State::Held { _thread: self.parking.hold_thread(permit) };
         } else if matches!(self.state, State::Unwanted) {
@@ -70,7 +76,7 @@ impl ThreadClaim {
 
     /// The wait before the next [`Self::try_hold`]; `None` if the peer cannot be kept waiting.
     pub fn next_wait(&self, now_ms: u64) -> Option<Wait> {
-        let is_outgoing = self.kind == TransferKind::Outgoing;
+        let is_outgoing = self.purpose == ThreadPurpose::Outgoing;
         let timeout_ms = if is_outgoing { OUTGOING_TIMEOUT_MS } else { INCOMING_TIMEOUT_MS };
 
         let left_ms = timeout_ms.saturating_sub(self.waited_ms(now_ms));

@@ -21,7 +21,7 @@ pub enum Source {
     Lasting,
     /// A value with a TTL, or a default. It would have ended without a deletion, so it does not
     /// outlive its map.
-    Passing,
+    TtlOrDefault,
     /// A value without a TTL, from a map that the sidecar no longer has.
     Lost(Lineage),
 }
@@ -54,7 +54,7 @@ impl KeySources {
                 return Some(());
             }
             ["lasting", key] => (Source::Lasting, key),
-            ["passing", key] => (Source::Passing, key),
+            ["passing", key] => (Source::TtlOrDefault, key),
             ["lost", lineage, key] => (Source::Lost(Lineage::parse(lineage)?), key),
             _ => return None,
         };
@@ -141,7 +141,7 @@ impl KeySources {
 fn write_key_line(text: &mut String, key: &str, source: Source) {
     match source {
         Source::Lasting => *text += "lasting ",
-        Source::Passing => *text += "passing ",
+        Source::TtlOrDefault => *text += "passing ",
         Source::Lost(lineage) => *text += &format!("lost {lineage} "),
     }
     percent_encode(text, key);
@@ -161,8 +161,8 @@ mod tests {
             ["00000000000a", "00000000000b"].map(|text| Lineage::parse(text).unwrap());
         let mut sources = KeySources::default();
         sources.follow(first, "one", &BTreeSet::new());
-        sources.set("a \n", Source::Passing);
-        sources.set("b", Source::Passing);
+        sources.set("a \n", Source::TtlOrDefault);
+        sources.set("b", Source::TtlOrDefault);
         sources.set("b", Source::Lasting);
         sources.follow(second, "two", &["a \n".into(), "b".into()].into());
         assert_eq!(sources.take_new_lines(), STORED);

@@ -131,7 +131,7 @@ pub(super) fn checkpoint_revision(
     wall: WallTime,
 ) -> String {
     let mut text = String::new();
-    if let Some(lineage) = store.descent.lineage() {
+    if let Some(lineage) = store.lineage.current() {
         text += &format!("revision {LINEAGE_REVISION} {lineage}\n");
     }
 

@@ -96,7 +96,7 @@ pub fn restore(
     if !files.is_empty() {
         with_store(&mut |store| {
             store.finish_restore(loader.latest_time, loader.newest_version);
-            store.descent.restore(loader.lineage.unwrap_or_default());
+            store.lineage.restore(loader.lineage.unwrap_or_default());
         });
     }
     let former_ids = (!files.is_empty()).then_some(loader.former_ids);

@@ -6,7 +6,7 @@
 //! whose addresses differ from its own only in the lowest HEIGHT bits. This node answers an `ack`
 //! by echoing the line.
 
-use crate::core::exchange::{ExchangeParams, Fresh, Summary};
+use crate::core::exchange::{ExchangeParams, NotFrozen, Summary};
 use crate::core::store::{Entry, Merged, Store, WallTime};
 use crate::core::wire::{Extension, Message, Refusal};
 
@@ -36,7 +36,7 @@ impl PushReader {
         store: &mut Store,
         params: &ExchangeParams,
         message: Message,
-        _: Fresh,
+        _: NotFrozen,
         wall: WallTime,
         summary: &mut Summary,
     ) -> Result<Option<Message>, Refusal> {

@@ -9,7 +9,7 @@
 //! change sets the bit again, and it sets a second bit, *flushing*. If the save fails, the flush is
 //! aborted: the flushing entries become dirty again.
 //!
-//! On a shared volume one pod writes the files, and the other pods are *followers*. A follower
+//! On a shared volume one pod writes the files, and the other pods are *standbys*. A standby
 //! makes the same walk but writes nothing. It reads the saving pod's files, and confirms each
 //! flushing entry that it finds there, by clearing the flushing bit.
 //!
@@ -69,8 +69,8 @@ pub(crate) struct Dropped {
     revivable_bytes: u64,
 }
 
-/// A follower's write that need not be saved at once, such as a heartbeat. Its entry is not marked
-/// as dirty, since a follower expects to find every dirty entry on disk at once.
+/// A standby's write that need not be saved at once, such as a heartbeat. Its entry is not marked
+/// as dirty, since a standby expects to find every dirty entry on disk at once.
 struct DeferredWrite {
     item: Item,
     due_ms: u64,
@@ -337,12 +337,12 @@ impl DirtySet {
     pub(crate) fn note_saved(&mut self) {
         self.flushing_due_ms = None;
 
-        // A follower that starts to save writes a whole snapshot first, which includes its deferred
+        // A standby that starts to save writes a whole snapshot first, which includes its deferred
         // writes.
         self.deferred.clear();
     }
 
-    /// Restarts a follower's wait for the saving pod. The entries that are dirty now count as
+    /// Restarts a standby's wait for the saving pod. The entries that are dirty now count as
     /// urgent changes of this moment. All earlier deadlines are forgotten, and so is the note of a
     /// lost entry.
     pub(crate) fn restart_wait(&mut self) {
@@ -436,7 +436,7 @@ impl DirtySet {
         true
     }
 
-    /// Notes that a follower has found this record in the saving pod's files, so that it can stop
+    /// Notes that a standby has found this record in the saving pod's files, so that it can stop
     /// waiting for the key's entry. The walk of `flushing` must have ended.
     pub(super) fn confirm_flushed(
         &mut self,
@@ -464,7 +464,7 @@ impl DirtySet {
     }
 
     /// Clears the dirty bits in a shard that the current [`SaveScope`] does not need, after this
-    /// pod has become a follower. Flushing entries in scope become dirty again, since the pod that
+    /// pod has become a standby. Flushing entries in scope become dirty again, since the pod that
     /// saves from now on may lack them.
     pub(super) fn narrow_dirty_set(&mut self, shards: &mut Shards, shard: usize, now: Timestamp) {
         for entry in shards.entries_mut(shard) {
@@ -486,7 +486,7 @@ impl DirtySet {
 }
 
 impl DirtyCursor {
-    /// Takes one step in checking whether a follower has found all flushing entries on disk. Each
+    /// Takes one step in checking whether a standby has found all flushing entries on disk. Each
     /// step checks one shard, and drops that shard from the walk if none of its entries is still
     /// awaited. Returns the answer, or `None` if another step is needed.
     pub(super) fn is_all_flushed(&mut self, shards: &Shards) -> Option<bool> {

@@ -47,30 +47,30 @@ impl fmt::Display for Lineage {
     }
 }
 
-/// The lineage of one store.
+/// The lineage of one store, and the rules by which it changes.
 #[derive(Default)]
-pub struct Descent {
+pub struct StoreLineage {
     /// `None` until the store is told the time.
-    lineage: Option<Lineage>,
+    current: Option<Lineage>,
     is_restored: bool,
 }
 
-impl Descent {
-    pub fn lineage(&self) -> Option<Lineage> {
-        self.lineage
+impl StoreLineage {
+    pub fn current(&self) -> Option<Lineage> {
+        self.current
     }
 
     pub(super) fn begin_once(&mut self, wall: WallTime, node: u32) {
-        self.lineage.get_or_insert_with(|| Lineage::beginning_at(wall, node));
+        self.current.get_or_insert_with(|| Lineage::beginning_at(wall, node));
     }
 
     pub(crate) fn restore(&mut self, saved: Lineage) {
-        *self = Self { lineage: Some(saved), is_restored: true };
+        *self = Self { current: Some(saved), is_restored: true };
     }
 
     /// The store has got all entries of a peer with this lineage.
     pub(crate) fn merge(&mut self, theirs: Lineage) {
-        self.lineage = self.lineage.map(|ours| ours.min(theirs));
+        self.current = self.current.map(|ours| ours.min(theirs));
     }
 
     /// The store lacked the map, and has got it from a peer with this lineage. Only a restored
@@ -79,7 +79,7 @@ impl Descent {
         if self.is_restored {
             self.merge(theirs);
         } else {
-            self.lineage = self.lineage.and(Some(theirs));
+            self.current = self.current.and(Some(theirs));
         }
     }
 }

@@ -312,7 +312,7 @@ impl SaverHost for Pacer<'_> {
             self.awake_since = Instant::now();
         }
 
-        // Not `store_after_others`: a step is as short as a request, and if each one let the
+        // Not `lock_store_fairly`: a step is as short as a request, and if each one let the
         // waiting threads go first, a busy node would never finish its save.
         step(&mut self.node.store(), wall_time());
     }

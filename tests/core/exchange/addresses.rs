@@ -2,8 +2,8 @@
 
 use super::{hello, turn};
 use crate::support::{
-    FRESH, WALL, call, contents, exchange_as, isolated_member, member, seen, store, store_with,
-    values,
+    NOT_FROZEN, WALL, call, contents, exchange_as, isolated_member, member, seen, store,
+    store_with, values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next, ResponderTrust};
 use gossip_sidecar::internals::core::store::Bucket;
@@ -17,7 +17,10 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
 
     let mut initiator = call(member(), &mut ours, WALL);
     turn(&mut initiator, &mut ours);
-    assert_eq!(initiator.receive(&mut ours, addresses.clone(), FRESH, WALL), Err(Refusal::Grammar));
+    assert_eq!(
+        initiator.receive(&mut ours, addresses.clone(), NOT_FROZEN, WALL),
+        Err(Refusal::Grammar)
+    );
 
     let mut responder = Exchange::respond(member());
     for (message, verdict) in [
@@ -27,7 +30,7 @@ fn a_request_for_addresses_is_accepted_in_the_first_turn_and_addresses_never() {
         (Message::End, Ok(Next::Speak)),
         (request, Err(Refusal::Grammar)),
     ] {
-        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL), verdict);
+        assert_eq!(responder.receive(&mut ours, message, NOT_FROZEN, WALL), verdict);
     }
 }
 

@@ -2,7 +2,7 @@
 //! prompt.
 
 use super::{hello, turn};
-use crate::support::{FRESH, WALL, call, member, store};
+use crate::support::{NOT_FROZEN, WALL, call, member, store};
 use gossip_sidecar::internals::core::exchange::Exchange;
 use gossip_sidecar::internals::core::store::{MAX_CLOCK_AGE_MS, WallTime};
 use gossip_sidecar::internals::core::wire::Message;
@@ -23,7 +23,7 @@ fn offset_after_jump_ms(ahead_ms: i64, took_ms: u64, set_by_ms: i64) -> Option<i
     let done = Message::Done { node: 2, ahead_ms, taken: 0 };
     let wall = set_by(WALL + took_ms, set_by_ms);
     ours.note_time(wall, took_ms);
-    let _ = initiator.receive(&mut ours, done, FRESH, wall);
+    let _ = initiator.receive(&mut ours, done, NOT_FROZEN, wall);
 
     assert!(initiator.summary().is_complete());
     initiator.summary().verified.clock_offset_ms
@@ -44,7 +44,7 @@ fn a_responder_says_how_far_its_clock_is_ahead_of_the_hello() {
         let mut responder = Exchange::respond(member());
         let mut input = &said[..];
         while let Ok(message) = Message::read(&mut input) {
-            let _ = responder.receive(&mut theirs, message, FRESH, set_by(WALL, ahead_ms));
+            let _ = responder.receive(&mut theirs, message, NOT_FROZEN, set_by(WALL, ahead_ms));
         }
         let said = turn(&mut responder, &mut theirs);
 
@@ -87,7 +87,7 @@ fn an_initiators_clock_is_not_believed() {
     for node in 2..9 {
         let mut responder = Exchange::respond(member());
         for message in [hello(node), Message::End] {
-            let _ = responder.receive(&mut ours, message, FRESH, late);
+            let _ = responder.receive(&mut ours, message, NOT_FROZEN, late);
         }
         turn(&mut responder, &mut ours);
         assert_eq!(responder.summary().verified.clock_offset_ms, None);

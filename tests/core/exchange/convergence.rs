@@ -2,7 +2,7 @@
 
 use super::{any_learned, any_step, hello, store_that_learned, turn, written};
 use crate::support::{
-    FRESH, WALL, assert_consistent, contents, exchange, exchange_with, fixed_seed, freshest,
+    NOT_FROZEN, WALL, assert_consistent, contents, exchange, exchange_with, fixed_seed, freshest,
     keys_in, member, store, store_with, values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, MAX_LISTED_ENTRIES, Next};
@@ -250,13 +250,13 @@ fn wanting_an_absent_key_is_not_an_error() {
     let mut responder = Exchange::respond(member());
     let want = Message::Want(vec![1, key_hash("key-1"), u64::MAX]);
 
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
     // The roots differ, and the responder lists what it has.
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
 
-    assert_eq!(responder.receive(&mut ours, want, FRESH, WALL), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, want, NOT_FROZEN, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
     assert_eq!(responder.summary().counted.sent, 1);
 }

@@ -2,7 +2,7 @@
 
 use super::{FIRST_WRITE, any_learned, hello, keys, store_that_learned, turn};
 use crate::support::{
-    FRESH, WALL, assert_consistent, call, contents, exchange, fixed_seed, freshest, member,
+    NOT_FROZEN, WALL, assert_consistent, call, contents, exchange, fixed_seed, freshest, member,
     tombstone, value,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, FULL_TURN_BYTES, Next};
@@ -103,7 +103,7 @@ fn receive_and_check(side: &mut Exchange, ours: &mut Store, message: Message) ->
         _ => before.clone(),
     };
 
-    let next = side.receive(ours, message, FRESH, WALL);
+    let next = side.receive(ours, message, NOT_FROZEN, WALL);
     if next.is_ok() {
         assert_eq!(contents(ours), expected);
     } else {

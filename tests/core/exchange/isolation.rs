@@ -5,7 +5,7 @@
 
 use super::{Learned, any_learned, any_step, hello, store_that_learned, turn};
 use crate::support::{
-    Contents, FRESH, NOW, WALL, assert_consistent, call, contents, exchange_as, exchange_with,
+    Contents, NOT_FROZEN, NOW, WALL, assert_consistent, call, contents, exchange_as, exchange_with,
     fixed_seed, freshest, isolated_member, keys_in, member, seen, store, store_with, tombstone,
     value, values,
 };
@@ -242,9 +242,9 @@ fn whoever_contacts_an_isolated_node_cannot_make_it_drop_anything() {
         Message::Seen(vec![NodeRevision { node: 1, revision }]),
         Message::List(Bucket::ROOT, vec![]),
     ] {
-        assert_eq!(responder.receive(&mut ours, message, FRESH, WALL), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, message, NOT_FROZEN, WALL), Ok(Next::Listen));
     }
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
 
     let records =
         said(&mut responder, &mut ours).iter().filter(|m| matches!(m, Message::Record(_))).count();
@@ -311,9 +311,9 @@ fn a_peer_asks_for_what_an_isolated_node_may_have_to_drop() {
     let item = Item { hash, version: before("lone").version };
 
     for message in [hello(1), Message::Isolated(1), Message::List(Bucket::ROOT, vec![item])] {
-        assert_eq!(responder.receive(&mut peer, message, FRESH, WALL), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut peer, message, NOT_FROZEN, WALL), Ok(Next::Listen));
     }
-    assert_eq!(responder.receive(&mut peer, Message::End, FRESH, WALL), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut peer, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
 
     let said = said(&mut responder, &mut peer);
     assert!(said.contains(&Message::Lack(vec![hash])), "{said:?}");
@@ -386,7 +386,7 @@ fn an_exchange_during_which_the_clock_is_mad_does_not_take_later_writes_along() 
     let said = turn(&mut initiator, &mut ours);
     let mut input = &said[..];
     while let Ok(message) = Message::read(&mut input) {
-        let _ = responder.receive(&mut theirs, message, FRESH, WALL);
+        let _ = responder.receive(&mut theirs, message, NOT_FROZEN, WALL);
     }
 
     let _ = ours.put("key", [1].into(), None, WALL);

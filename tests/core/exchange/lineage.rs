@@ -25,14 +25,14 @@ fn a_newcomer_takes_the_lineage_of_the_map_and_among_equals_the_earlier_one_stay
         for (ago_ms, is_taken) in [(3, takes_earlier), (1, takes_later)] {
             let mut initiator = started(store(1), 2);
             let mut responder = started(store(2), ago_ms);
-            let [own, other] = [&initiator, &responder].map(|store| store.descent.lineage());
+            let [own, other] = [&initiator, &responder].map(|store| store.lineage.current());
 
             let calling = (&mut initiator, with_status(ours));
             exchange_as(calling, (&mut responder, with_status(theirs)), WALL);
 
             let wanted = if is_taken { other } else { own };
-            assert_eq!(initiator.descent.lineage(), wanted, "{ours:?} calls {theirs:?}");
-            assert_eq!(responder.descent.lineage(), other);
+            assert_eq!(initiator.lineage.current(), wanted, "{ours:?} calls {theirs:?}");
+            assert_eq!(responder.lineage.current(), other);
         }
     }
 }
@@ -45,11 +45,11 @@ fn the_lineage_comes_only_from_a_member_and_with_all_of_its_entries() {
     for (initiator, params) in [(small, member()), (store(1), untrusting)] {
         let mut initiator = started(initiator, 1);
         let mut responder = started(store_with(2, &values("key", 30)), 2);
-        let own = initiator.descent.lineage();
+        let own = initiator.lineage.current();
 
         let outcome = exchange_as((&mut initiator, params), (&mut responder, member()), WALL);
         assert!(outcome.transcript().contains("?lineage"));
-        assert_eq!(initiator.descent.lineage(), own);
+        assert_eq!(initiator.lineage.current(), own);
     }
 }
 
@@ -57,7 +57,7 @@ fn the_lineage_comes_only_from_a_member_and_with_all_of_its_entries() {
 fn a_map_that_is_fetched_from_a_pod_which_names_no_lineage_is_unnamed() {
     let mut newcomer = started(store(1), 0);
     exchange_as((&mut newcomer, with_status(Starting)), (&mut store(2), member()), WALL);
-    assert_eq!(newcomer.descent.lineage(), Some(Lineage::UNNAMED));
+    assert_eq!(newcomer.lineage.current(), Some(Lineage::UNNAMED));
 }
 
 #[test]
@@ -77,5 +77,5 @@ fn a_responder_tells_its_lineage_again_only_once_it_has_changed() {
 
     exchange_as((&mut responder, member()), (&mut oldest, member()), WALL);
     assert!(is_told(&mut responder));
-    assert_eq!(initiator.descent.lineage(), oldest.descent.lineage());
+    assert_eq!(initiator.lineage.current(), oldest.lineage.current());
 }

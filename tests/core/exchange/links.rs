@@ -3,7 +3,9 @@
 //! Push sends fresh writes between exchanges. A link is a connection whose two sides have
 //! agreed on it.
 
-use crate::support::{FRESH, Outcome, WALL, contents, finish_exchange, member, store_with, values};
+use crate::support::{
+    NOT_FROZEN, Outcome, WALL, contents, finish_exchange, member, store_with, values,
+};
 use gossip_sidecar::internals::core::exchange::{
     Exchange, ExchangeKind, ExchangeParams, Next,
     PushSupport::{self, Agreed, Offered},
@@ -70,7 +72,7 @@ fn late_answers_to_pushes_are_skipped_only_on_a_link() {
             ExchangeKind::AntiEntropy,
             KnownToHave::default(),
         );
-        assert_eq!(asking.receive(&mut store, Message::Ack(3), FRESH, WALL), expected);
+        assert_eq!(asking.receive(&mut store, Message::Ack(3), NOT_FROZEN, WALL), expected);
     }
 }
 

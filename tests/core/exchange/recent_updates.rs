@@ -5,7 +5,7 @@
 
 use super::{hello, turn};
 use crate::support::{
-    FRESH, NOW, Outcome, WALL, call, contents, exchange, exchange_as, exchange_knowing,
+    NOT_FROZEN, NOW, Outcome, WALL, call, contents, exchange, exchange_as, exchange_knowing,
     isolated_member, member, store_with, tombstone, value, values,
 };
 use gossip_sidecar::internals::core::exchange::{Exchange, Next, ONE_PACKET_BYTES};
@@ -288,13 +288,16 @@ fn the_first_turn_has_few_updates_whole_or_announced() {
         for one_more in [announce(), whole()] {
             let (mut ours, _) = pair();
             let mut responder = Exchange::respond(member());
-            assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
             for index in 0..MAX_RECENT_UPDATES {
                 let update = if index < announced { announce() } else { whole() };
-                assert_eq!(responder.receive(&mut ours, update, FRESH, WALL), Ok(Next::Listen));
+                assert_eq!(
+                    responder.receive(&mut ours, update, NOT_FROZEN, WALL),
+                    Ok(Next::Listen)
+                );
             }
 
-            let verdict = responder.receive(&mut ours, one_more.clone(), FRESH, WALL);
+            let verdict = responder.receive(&mut ours, one_more.clone(), NOT_FROZEN, WALL);
             assert_eq!(verdict, Err(Refusal::Grammar), "{announced} announced, then {one_more:?}");
         }
     }
@@ -309,12 +312,12 @@ fn announcements_come_first() {
     let (mut ours, _) = pair();
     // An announcement is accepted neither in a later turn nor from a responder.
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
     turn(&mut responder, &mut ours);
-    assert_eq!(responder.receive(&mut ours, announce(), FRESH, WALL), Err(Refusal::Grammar));
+    assert_eq!(responder.receive(&mut ours, announce(), NOT_FROZEN, WALL), Err(Refusal::Grammar));
 
     let mut initiator = call(member(), &mut ours, WALL);
     turn(&mut initiator, &mut ours);
-    assert_eq!(initiator.receive(&mut ours, announce(), FRESH, WALL), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, announce(), NOT_FROZEN, WALL), Err(Refusal::Grammar));
 }

@@ -1,7 +1,7 @@
 //! What ends an exchange: other clusters, the node itself, and messages out of place.
 
 use super::{hello, turn};
-use crate::support::{FRESH, WALL, call, contents, member, store, store_with, value, values};
+use crate::support::{NOT_FROZEN, WALL, call, contents, member, store, store_with, value, values};
 use gossip_sidecar::internals::core::exchange::{Exchange, ExchangeParams, Next, PushSupport};
 use gossip_sidecar::internals::core::store::{Bucket, FAN_OUT, Timestamp, Version};
 use gossip_sidecar::internals::core::wire::{MAX_LINE_BYTES, Message, ReadError, Refusal};
@@ -33,7 +33,7 @@ fn every_message_before_the_hello_is_refused() {
     ] {
         let mut ours = store(1);
         let mut responder = Exchange::respond(member());
-        let answer = responder.receive(&mut ours, early.clone(), FRESH, WALL);
+        let answer = responder.receive(&mut ours, early.clone(), NOT_FROZEN, WALL);
         assert_eq!(answer, Err(Refusal::Grammar), "{early:?}");
         assert!(contents(&ours).is_empty());
     }
@@ -43,10 +43,10 @@ fn every_message_before_the_hello_is_refused() {
 fn another_cluster_and_our_own_node_id_are_refused_at_the_hello() {
     let mut ours = store(1);
     let mut responder = Exchange::respond(ExchangeParams { cluster: "another".into(), ..member() });
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Err(Refusal::Cluster));
+    assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Err(Refusal::Cluster));
 
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(1), FRESH, WALL), Err(Refusal::OwnAddress));
+    assert_eq!(responder.receive(&mut ours, hello(1), NOT_FROZEN, WALL), Err(Refusal::OwnAddress));
 }
 
 fn looking_in(namespaces: &[&str], push: PushSupport) -> ExchangeParams {
@@ -78,8 +78,12 @@ fn a_caller_that_shares_no_namespace_is_refused_before_its_first_record() {
 
             let mut next = Ok(Next::Listen);
             while next == Ok(Next::Listen) {
-                next =
-                    responder.receive(&mut ours, Message::read(&mut input).unwrap(), FRESH, WALL);
+                next = responder.receive(
+                    &mut ours,
+                    Message::read(&mut input).unwrap(),
+                    NOT_FROZEN,
+                    WALL,
+                );
             }
 
             let expected = if is_refused { Err(Refusal::Namespace) } else { Ok(Next::Speak) };
@@ -99,20 +103,25 @@ fn namespaces_cost_no_byte_on_a_link() {
 fn a_second_hello_and_messages_of_the_wrong_role_are_refused() {
     let mut ours = store(1);
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Err(Refusal::Grammar));
+    assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Err(Refusal::Grammar));
 
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
     assert_eq!(
-        responder.receive(&mut ours, Message::Done { node: 2, ahead_ms: 0, taken: 0 }, FRESH, WALL),
+        responder.receive(
+            &mut ours,
+            Message::Done { node: 2, ahead_ms: 0, taken: 0 },
+            NOT_FROZEN,
+            WALL
+        ),
         Err(Refusal::Grammar)
     );
 
     let mut initiator = call(member(), &mut ours, WALL);
-    assert_eq!(initiator.receive(&mut ours, hello(2), FRESH, WALL), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Err(Refusal::Grammar));
     let check = Message::Check(Bucket::of(0, 2), None);
-    assert_eq!(initiator.receive(&mut ours, check, FRESH, WALL), Err(Refusal::Grammar));
+    assert_eq!(initiator.receive(&mut ours, check, NOT_FROZEN, WALL), Err(Refusal::Grammar));
 }
 
 #[test]
@@ -124,11 +133,11 @@ fn an_unknown_optional_line_is_skipped_in_either_role() {
         let mut ours = store(1);
         let initiator = call(member(), &mut ours, WALL);
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
 
         for mut side in [initiator, responder] {
             let unknown = read(length).expect("it is a line");
-            assert_eq!(side.receive(&mut ours, unknown, FRESH, WALL), Ok(Next::Listen));
+            assert_eq!(side.receive(&mut ours, unknown, NOT_FROZEN, WALL), Ok(Next::Listen));
         }
     }
 }
@@ -139,10 +148,10 @@ fn a_refusal_ends_the_exchange_in_either_role() {
         let mut ours = store(1);
         let mut initiator = call(member(), &mut ours, WALL);
         let refuse = Message::Refuse(refusal);
-        assert_eq!(initiator.receive(&mut ours, refuse.clone(), FRESH, WALL), Err(refusal));
+        assert_eq!(initiator.receive(&mut ours, refuse.clone(), NOT_FROZEN, WALL), Err(refusal));
 
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, refuse, FRESH, WALL), Err(refusal));
+        assert_eq!(responder.receive(&mut ours, refuse, NOT_FROZEN, WALL), Err(refusal));
 
         assert!(!initiator.summary().is_complete() && !responder.summary().is_complete());
     }
@@ -168,18 +177,24 @@ fn buckets_must_ascend_within_a_turn() {
         let mut ours = store_with(1, &values("key", 20));
         let mut initiator = call(member(), &mut ours, WALL);
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
         for side in [&mut initiator, &mut responder] {
             let [first, second] = questions.clone();
-            assert_eq!(side.receive(&mut ours, first.clone(), FRESH, WALL), Ok(Next::Listen));
-            assert_eq!(side.receive(&mut ours, second, FRESH, WALL), verdict, "{questions:?}");
+            assert_eq!(side.receive(&mut ours, first.clone(), NOT_FROZEN, WALL), Ok(Next::Listen));
+            assert_eq!(side.receive(&mut ours, second, NOT_FROZEN, WALL), verdict, "{questions:?}");
         }
 
         // The order starts over with each turn.
         let mut initiator = call(member(), &mut ours, WALL);
         for _ in 0..2 {
-            assert_eq!(initiator.receive(&mut ours, row(0x20, 1), FRESH, WALL), Ok(Next::Listen));
-            assert_eq!(initiator.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+            assert_eq!(
+                initiator.receive(&mut ours, row(0x20, 1), NOT_FROZEN, WALL),
+                Ok(Next::Listen)
+            );
+            assert_eq!(
+                initiator.receive(&mut ours, Message::End, NOT_FROZEN, WALL),
+                Ok(Next::Speak)
+            );
             turn(&mut initiator, &mut ours);
         }
     }

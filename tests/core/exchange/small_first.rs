@@ -1,6 +1,6 @@
 //! Large records never hold up small ones.
 
-use crate::support::{FRESH, WALL, call, exchange, member, store, store_with, value, values};
+use crate::support::{NOT_FROZEN, WALL, call, exchange, member, store, store_with, value, values};
 use gossip_sidecar::internals::core::exchange::{FULL_TURN_BYTES, Next};
 use gossip_sidecar::internals::core::store::{Bucket, Entry};
 use gossip_sidecar::internals::core::wire::Message;
@@ -17,7 +17,7 @@ fn small_records_leave_first_and_in_a_piece_of_their_own() {
     let mut initiator = call(member(), &mut ours, WALL);
     assert_eq!(initiator.reply(&mut ours).next, Next::Listen);
     for message in [Message::List(Bucket::ROOT, Vec::new()), Message::End] {
-        assert!(initiator.receive(&mut ours, message, FRESH, WALL).is_ok());
+        assert!(initiator.receive(&mut ours, message, NOT_FROZEN, WALL).is_ok());
     }
 
     let pieces = std::iter::repeat_with(|| initiator.reply(&mut ours).bytes);

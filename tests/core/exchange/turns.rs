@@ -2,8 +2,8 @@
 
 use super::{hello, turn};
 use crate::support::{
-    Contents, FRESH, NOW, WALL, assert_consistent, call, contents, exchange, freshest, has_all,
-    keys_in, member, store, store_with, value, values,
+    Contents, NOT_FROZEN, NOW, WALL, assert_consistent, call, contents, exchange, freshest,
+    has_all, keys_in, member, store, store_with, value, values,
 };
 use gossip_sidecar::internals::core::exchange::{
     Exchange, FULL_PIECE_BYTES, FULL_TURN_BYTES, LARGE_VALUE_BYTES, MAX_PENDING,
@@ -129,17 +129,17 @@ fn what_several_peers_give_a_newcomer_at_a_time_is_not_the_same() {
 fn the_number_of_turns_is_limited() {
     let mut ours = store_with(1, &values("key", 20));
     let mut responder = Exchange::respond(member());
-    assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
     let mut initiator = call(member(), &mut ours, WALL);
     turn(&mut initiator, &mut ours);
 
     for side in [&mut responder, &mut initiator] {
         for _ in 0..MAX_TURNS {
-            assert_eq!(side.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+            assert_eq!(side.receive(&mut ours, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
             turn(side, &mut ours);
         }
 
-        let beyond = side.receive(&mut ours, Message::End, FRESH, WALL);
+        let beyond = side.receive(&mut ours, Message::End, NOT_FROZEN, WALL);
         assert_eq!(beyond, Err(Refusal::Grammar));
         assert!(!side.summary().is_complete() || side.summary().claimed.node.is_some());
     }
@@ -152,22 +152,22 @@ fn the_peer_wants_and_purges_no_more_than_was_offered() {
         let mut ours = store_with(1, &values("key", 8));
         let begin = |ours: &mut _| {
             let mut responder = Exchange::respond(member());
-            assert_eq!(responder.receive(ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+            assert_eq!(responder.receive(ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
             responder
         };
 
-        let early = begin(&mut ours).receive(&mut ours, answer(vec![1]), FRESH, WALL);
+        let early = begin(&mut ours).receive(&mut ours, answer(vec![1]), NOT_FROZEN, WALL);
         assert_eq!(early, Err(Refusal::Grammar), "nothing was offered yet");
 
         let mut responder = begin(&mut ours);
-        assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+        assert_eq!(responder.receive(&mut ours, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
         turn(&mut responder, &mut ours);
         for hash in 0..8 {
             let answer = answer(vec![hash]);
-            assert_eq!(responder.receive(&mut ours, answer, FRESH, WALL), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, answer, NOT_FROZEN, WALL), Ok(Next::Listen));
         }
 
-        let beyond = responder.receive(&mut ours, answer(vec![8]), FRESH, WALL);
+        let beyond = responder.receive(&mut ours, answer(vec![8]), NOT_FROZEN, WALL);
         assert_eq!(beyond, Err(Refusal::Grammar));
     }
 }
@@ -178,7 +178,7 @@ fn a_turn_takes_a_limited_number_of_tasks() {
     let mut ours = store_with(1, &values("key", 20));
     for beyond in [0, 1] {
         let mut responder = Exchange::respond(member());
-        assert_eq!(responder.receive(&mut ours, hello(2), FRESH, WALL), Ok(Next::Listen));
+        assert_eq!(responder.receive(&mut ours, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
 
         let mut listed = 0;
         for number in 0.. {
@@ -188,14 +188,14 @@ fn a_turn_takes_a_limited_number_of_tasks() {
             let item = |rest| Item { hash: bucket.first() + rest + 1, version };
             let items = (0..count as u64).map(item).collect();
             let list = Message::List(bucket, items);
-            assert_eq!(responder.receive(&mut ours, list, FRESH, WALL), Ok(Next::Listen));
+            assert_eq!(responder.receive(&mut ours, list, NOT_FROZEN, WALL), Ok(Next::Listen));
             listed += count;
             if count < MAX_LINE_ITEMS {
                 break;
             }
         }
 
-        assert_eq!(responder.receive(&mut ours, Message::End, FRESH, WALL), Ok(Next::Speak));
+        assert_eq!(responder.receive(&mut ours, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
         let said = turn(&mut responder, &mut ours);
         let mut input = &said[..];
         let mut wanted = 0;
@@ -224,9 +224,9 @@ fn a_peer_that_wants_everything_is_sent_it_in_pieces() {
     let mut store = store_with(1, &ours);
     let mut responder = Exchange::respond(member());
     let empty = Message::List(Bucket::ROOT, vec![]);
-    assert_eq!(responder.receive(&mut store, hello(2), FRESH, WALL), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut store, empty, FRESH, WALL), Ok(Next::Listen));
-    assert_eq!(responder.receive(&mut store, Message::End, FRESH, WALL), Ok(Next::Speak));
+    assert_eq!(responder.receive(&mut store, hello(2), NOT_FROZEN, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut store, empty, NOT_FROZEN, WALL), Ok(Next::Listen));
+    assert_eq!(responder.receive(&mut store, Message::End, NOT_FROZEN, WALL), Ok(Next::Speak));
 
     let mut pieces = 0;
     let mut bytes = 0;
@@ -275,8 +275,9 @@ fn a_large_record_is_a_piece_by_itself_and_is_announced() {
     let asked = turn(&mut newcomer, &mut store(1));
     let mut input = &asked[..];
     while !input.is_empty() {
-        let _ =
-            responder.receive(&mut ours, Message::read(&mut input).unwrap(), FRESH, WALL).unwrap();
+        let _ = responder
+            .receive(&mut ours, Message::read(&mut input).unwrap(), NOT_FROZEN, WALL)
+            .unwrap();
     }
 
     let mut large = 0;

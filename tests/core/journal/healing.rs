@@ -347,8 +347,8 @@ fn a_pod_that_saves_nothing_also_removes_the_marker_of_damage_that_it_has_report
     let mut group = Sharers::new(1, Locks::Work);
     group.disk.replace(".damage", b"");
 
-    let follower = group.start_pod();
-    assert_eq!(group.pod(follower).rejected, ["untold damage"]);
+    let standby = group.start_pod();
+    assert_eq!(group.pod(standby).rejected, ["untold damage"]);
     group.run_for(60_000);
     group.assert_heals("");
 }

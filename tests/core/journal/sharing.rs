@@ -60,7 +60,7 @@ fn while_all_is_well_one_pod_writes_and_nothing_is_overdue() {
 }
 
 #[test]
-fn a_follower_reads_only_what_is_new_and_only_for_its_own_writes() {
+fn a_standby_reads_only_what_is_new_and_only_for_its_own_writes() {
     let mut group = Sharers::new(2, Locks::Work);
     let read_at_start = group.disk.read_bytes();
     group.pod(1).fill(1_000, 1_000);
@@ -279,7 +279,7 @@ fn a_roll_out_sets_nothing_aside() {
 }
 
 #[test]
-fn a_follower_exits_only_once_its_writes_are_on_disk() {
+fn a_standby_exits_only_once_its_writes_are_on_disk() {
     let chosen = Start { interval: SaveInterval::Chosen { ms: 3_600_000 }, ..USUAL };
     for (health, start) in [(Health::Well, USUAL), (Health::Frozen, USUAL), (Health::Well, chosen)]
     {

@@ -230,7 +230,7 @@ impl Sharer {
         self.pod.store().purge_expired(wall);
         self.pod.survey_if_due();
 
-        // A follower may read on and start over for the writes that it has taken, and for later
+        // A standby may read on and start over for the writes that it has taken, and for later
         // ones.
         for _ in 0..4 {
             if self.pod.due_in_ms() != Some(0) {

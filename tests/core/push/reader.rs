@@ -1,6 +1,6 @@
 //! What the receiver of pushes does with them.
 
-use crate::support::{FRESH, NOW, WALL, member, store, store_with, tombstone, value};
+use crate::support::{NOT_FROZEN, NOW, WALL, member, store, store_with, tombstone, value};
 use gossip_sidecar::internals::core::exchange::{ExchangeParams, Summary};
 use gossip_sidecar::internals::core::push::PushReader;
 use gossip_sidecar::internals::core::store::{Entry, Limits, Store, Version};
@@ -28,8 +28,9 @@ fn read(
     let mut reader = PushReader::new(7);
     let mut summary = Summary::default();
 
-    let receive =
-        |message| reader.receive(store, params, message, FRESH, WALL, &mut summary).transpose();
+    let receive = |message| {
+        reader.receive(store, params, message, NOT_FROZEN, WALL, &mut summary).transpose()
+    };
     let answers = messages.into_iter().filter_map(receive).collect();
     (answers, summary)
 }

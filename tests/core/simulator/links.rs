@@ -8,7 +8,9 @@ use super::event::LinkAnswer;
 use super::node::Notice;
 use super::session::BYTE_TIMEOUT_US;
 use super::{Event, Simulator, node_at};
-use gossip_sidecar::internals::core::exchange::{Fresh, PushSupport, SMALL_SEGMENT_BYTES, Summary};
+use gossip_sidecar::internals::core::exchange::{
+    NotFrozen, PushSupport, SMALL_SEGMENT_BYTES, Summary,
+};
 use gossip_sidecar::internals::core::gossip::{
     Awaited, GossipHost, GossipState, LinkClosed, LinkStatus, Now,
 };
@@ -224,7 +226,7 @@ impl Simulator {
             let arrival = self.before_merge(node, &message, &summary);
             let store = &mut self.nodes[node].store;
             let answer =
-                reader.receive(store, &params, message, Fresh::IN_A_TEST, wall, &mut summary);
+                reader.receive(store, &params, message, NotFrozen::IN_A_TEST, wall, &mut summary);
             self.check_merge(node, arrival, &summary);
 
             match answer {

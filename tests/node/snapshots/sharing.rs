@@ -113,7 +113,7 @@ fn a_pod_saves_for_itself_while_the_holder_is_frozen() {
     let nodes = start_group(&volume, 2, &[("SNAPSHOT_INTERVAL", "")]);
 
     nodes[0].signal("STOP");
-    eventually("the follower gives up", || {
+    eventually("the standby gives up", || {
         nodes[1].write("key", "meanwhile");
         same(nodes[1].log().contains("so it saves the map to"), true)
     });
@@ -127,7 +127,7 @@ fn a_pod_saves_for_itself_while_the_holder_is_frozen() {
 }
 
 #[test]
-fn a_follower_that_exits_leaves_its_writes_on_a_volume_whose_lock_is_never_released() {
+fn a_standby_that_exits_leaves_its_writes_on_a_volume_whose_lock_is_never_released() {
     let volume = Volume::new().with_snapshot();
     let holder = start_alone(&volume, &[]);
     holder.signal("STOP");
@@ -147,8 +147,8 @@ fn saved_writes_that_do_not_fit_beside_the_others_are_a_problem() {
     let volume = Volume::new();
     let small = [("MAX_STORE_BYTES", "65536"), ("MAX_VALUE_BYTES", "1024")];
     let holder = start_alone(&volume, &small);
-    let follower = start_alone(&volume, &small);
-    for (mut node, name) in [(follower, "follower"), (holder, "holder")] {
+    let standby = start_alone(&volume, &small);
+    for (mut node, name) in [(standby, "standby"), (holder, "holder")] {
         for number in 0..58 {
             node.write(&format!("{name}-{number}"), "v".repeat(1_000));
         }

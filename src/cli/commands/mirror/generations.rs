@@ -122,7 +122,8 @@ impl Generations {
         self.number > 0
     }
 
-    /// The folders in which each published file has a link, or its home.
+    /// The two folders that must have an entry for each published file: the published tree, with
+    /// the symlink, and `..mirror-files`, with the file that the symlink points to.
     pub fn roots(&self) -> [PathBuf; 2] {
         let published =
             if self.has_published() { self.folder.join(DATA) } else { self.published().root };

@@ -7,8 +7,8 @@
 //! beginning of its journal.
 //!
 //! On a shared volume, the pod that holds the volume's lock writes the *current files*:
-//! `SNAPSHOT_FILE` and its journal. The other pods are [followers](follower), which check that
-//! their writes appear in those files. A follower whose writes do not appear saves the map itself,
+//! `SNAPSHOT_FILE` and its journal. The other pods are [standbys](standby), which check that
+//! their writes appear in those files. A standby whose writes do not appear saves the map itself,
 //! under an `.aside-N` name if there is room. Every pod [merges](merge) the files that it finds
 //! under such names, and a pod that has saved all of their contents [removes](inventory) those
 //! files.
@@ -19,7 +19,7 @@ mod merge;
 mod inventory;
 mod own_files;
 mod writer;
-mod follower;
+mod standby;
 
 pub use host::{SaveOutcome, SaveReason, SaverHost};
 pub use inventory::Notice;
@@ -29,10 +29,10 @@ use super::file_pair::FilePair;
 use super::restore::FoundFiles;
 use super::volume::{ASIDE, CURRENT, PLACES, Volume, is_overtaken, lacks_room};
 use crate::core::store::{SaveInterval, SaveScope, Store};
-use follower::{Follower, WriteStatus};
 use inventory::{Inventory, SavePlace, remove_lone_journal};
 use own_files::OwnFiles;
 use schedule::Schedule;
+use standby::{Standby, WriteStatus};
 use std::io;
 use writer::FileWriter;
 
@@ -47,9 +47,9 @@ pub struct Saver {
     lock: VolumeLock,
     /// The files that the next changes are appended to.
     own: Option<OwnFiles>,
-    /// Set while this pod leaves the saving to other pods. If both `own` and `follower` are `None`,
+    /// Set while this pod leaves the saving to other pods. If both `own` and `standby` are `None`,
     /// a new snapshot is due.
-    follower: Option<Follower>,
+    standby: Option<Standby>,
     schedule: Schedule,
     inventory: Inventory,
     survey_due_ms: u64,
@@ -83,14 +83,14 @@ impl Saver {
             cluster: cluster.into(),
             lock,
             own: None,
-            follower: None,
+            standby: None,
             schedule: Schedule::new(interval),
             inventory: Inventory::new(cluster, found, now_ms),
             survey_due_ms: now_ms + SURVEY_EVERY_MS,
         };
 
         if lock == VolumeLock::Theirs {
-            saver.follow(read, host);
+            saver.stand_by(read, host);
             host.with_store(&mut |store, _| store.dirty.restart_wait());
         } else if let [pair] = read[..] {
             // If other files were merged in, the current files would not hold the whole map.
@@ -112,8 +112,8 @@ impl Saver {
 
         if self.own.is_some() {
             self.schedule.writer_due_ms(store)
-        } else if self.follower.is_some() {
-            self.schedule.follower_due_ms(store)
+        } else if self.standby.is_some() {
+            self.schedule.standby_due_ms(store)
         } else {
             Some(self.schedule.first_snapshot_due_ms())
         }
@@ -129,7 +129,7 @@ impl Saver {
         let began_ms = host.uptime_ms();
         self.schedule.begin_save();
 
-        let outcome = self.write_or_follow(volume, host, reason);
+        let outcome = self.write_or_stand_by(volume, host, reason);
         self.schedule.end_save(&outcome, began_ms, host.uptime_ms());
         if let Ok(SaveOutcome::LeftToAnother | SaveOutcome::Awaited) | Err(_) = outcome {
             return outcome;
@@ -187,7 +187,7 @@ impl Saver {
         self.lock = VolumeLock::Ours;
         self.schedule.retry_now(host.uptime_ms());
         self.schedule.look_again_at(host.uptime_ms());
-        self.stop_following(host);
+        self.stop_standing_by(host);
     }
 
     /// The undamaged files on the volume that this pod cannot merge at present, each with the
@@ -201,15 +201,15 @@ impl Saver {
         self.inventory.take_notices()
     }
 
-    fn write_or_follow(
+    fn write_or_stand_by(
         &mut self,
         volume: &mut dyn Volume,
         host: &mut dyn SaverHost,
         reason: SaveReason,
     ) -> io::Result<SaveOutcome> {
         self.check_own_files(volume, host)?;
-        if let Some(follower) = &mut self.follower {
-            match follower.look(&self.cluster, volume, host, reason) {
+        if let Some(standby) = &mut self.standby {
+            match standby.look(&self.cluster, volume, host, reason) {
                 WriteStatus::Saved => return Ok(SaveOutcome::LeftToAnother),
                 WriteStatus::Pending { look_again_ms } => {
                     self.schedule.look_again_at(look_again_ms);
@@ -220,11 +220,11 @@ impl Saver {
         }
 
         let place = self.choose_place(volume, host)?;
-        self.stop_following(host);
+        self.stop_standing_by(host);
         let written = self.write(place, volume, host, reason);
         let checked = self.check_own_files(volume, host);
 
-        let is_displaced = self.follower.is_some();
+        let is_displaced = self.standby.is_some();
         let was_overtaken = written.as_ref().is_err_and(is_overtaken);
         if self.own.is_none() && !is_displaced {
             // If another pod keeps appending to the files, a snapshot that takes long to write
@@ -232,10 +232,10 @@ impl Saver {
             if was_overtaken && self.inventory.has_grown(place, volume, host) {
                 self.note_other_writer();
             }
-            // A pod that cannot save becomes a follower, to notice if another pod saves its writes
+            // A pod that cannot save becomes a standby, to notice if another pod saves its writes
             // after all.
             if self.lock != VolumeLock::Ours {
-                self.follow(Vec::new(), host);
+                self.stand_by(Vec::new(), host);
             }
         }
         if is_displaced || was_overtaken {
@@ -361,7 +361,7 @@ impl Saver {
     }
 
     /// Stops writing this pod's own files if somebody else has changed them. If another pod has
-    /// changed them, this pod becomes a follower.
+    /// changed them, this pod becomes a standby.
     fn check_own_files(
         &mut self,
         volume: &mut dyn Volume,
@@ -384,7 +384,7 @@ impl Saver {
         if is_by_pod {
             self.inventory.add_notice(Notice::Displaced(name));
             self.note_other_writer();
-            self.follow(Vec::new(), host);
+            self.stand_by(Vec::new(), host);
             host.with_store(&mut |store, _| store.dirty.restart_wait());
         }
         Ok(())
@@ -397,9 +397,9 @@ impl Saver {
         }
     }
 
-    /// Makes this pod a follower, which leaves the saving to other pods. `read` are the files that
+    /// Makes this pod a standby, which leaves the saving to other pods. `read` are the files that
     /// it has read already, which hold none of its dirty writes.
-    fn follow(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
+    fn stand_by(&mut self, read: Vec<FilePair>, host: &mut dyn SaverHost) {
         let scope = if self.lock == VolumeLock::Theirs {
             SaveScope::WatchWritesOf(host.ask(|store, _| store.node()))
         } else {
@@ -407,12 +407,12 @@ impl Saver {
             // writes that come from pods without this volume.
             SaveScope::WatchAll
         };
-        self.follower = Some(Follower::begin(host, scope, read));
+        self.standby = Some(Standby::begin(host, scope, read));
     }
 
-    fn stop_following(&mut self, host: &mut dyn SaverHost) {
-        if let Some(follower) = self.follower.take() {
-            follower.end(host);
+    fn stop_standing_by(&mut self, host: &mut dyn SaverHost) {
+        if let Some(standby) = self.standby.take() {
+            standby.end(host);
         }
     }
 }

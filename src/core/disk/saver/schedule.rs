@@ -62,8 +62,8 @@ impl Schedule {
         [retry_ms, append_ms, self.look_again_ms].into_iter().flatten().min()
     }
 
-    /// When a follower next has to check the saving pod's files.
-    pub fn follower_due_ms(&self, store: &Store) -> Option<u64> {
+    /// When a standby next has to check the saving pod's files.
+    pub fn standby_due_ms(&self, store: &Store) -> Option<u64> {
         let at_once_ms = (store.urgency() == Urgency::Soon).then_some(0);
         self.look_again_ms.or(at_once_ms).or(store.dirty.deferred_due_ms())
     }

@@ -55,7 +55,7 @@ impl FileWriter<'_> {
         let mut changes = DirtyChanges::take(self.host);
 
         let Some(files) = self.own.as_ref().map(OwnFiles::pair) else {
-            // While this pod was a follower, the store did not mark every change as dirty.
+            // While this pod was a standby, the store did not mark every change as dirty.
             self.host.with_store(&mut |store, _| store.dirty.note_change(Urgency::Soon));
             self.rewrite(place, RewritePace::InOneGo)?;
             return Ok(SaveOutcome::Written);

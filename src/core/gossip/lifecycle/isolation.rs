@@ -7,7 +7,7 @@
 //! waited in its sockets meanwhile look like fresh writes, although their keys may have been
 //! deleted and purged since.
 
-use crate::core::exchange::Fresh;
+use crate::core::exchange::NotFrozen;
 use crate::core::store::WallTime;
 use std::fmt;
 
@@ -119,8 +119,8 @@ impl FreezeDetector {
     }
 
     /// Vouches for what has just been read from a connection of this epoch.
-    pub fn check_input(&mut self, connection: Epoch, uptime_ms: u64) -> Result<Fresh, Frozen> {
-        if self.heartbeat(uptime_ms) == connection { Ok(Fresh::CHECKED) } else { Err(Frozen) }
+    pub fn check_input(&mut self, connection: Epoch, uptime_ms: u64) -> Result<NotFrozen, Frozen> {
+        if self.heartbeat(uptime_ms) == connection { Ok(NotFrozen::CHECKED) } else { Err(Frozen) }
     }
 }
 

@@ -99,7 +99,7 @@ impl Group<'_> {
     /// that follow in the current files. If that pod is cut off, such keys are unconfirmed, which
     /// is a documented exception. They are counted, and deleted again.
     pub(super) fn excuse_keys_taken_from_files(&mut self, absent: usize, had: &BTreeSet<String>) {
-        if !self.disks[absent].is_follower() || !self.simulator.nodes[absent].is_up {
+        if !self.disks[absent].is_standby() || !self.simulator.nodes[absent].is_up {
             return;
         }
 

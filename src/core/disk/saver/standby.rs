@@ -1,14 +1,14 @@
-//! A *follower* is a pod on a shared volume that leaves the saving to another pod, and checks that
+//! A *standby* is a pod on a shared volume that leaves the saving to another pod, and checks that
 //! its own writes reach the disk.
 //!
-//! The follower begins a flush of its dirty entries as a save does, but does not write them.
+//! The standby begins a flush of its dirty entries as a save does, but does not write them.
 //! Instead it tails the other pods' files, and confirms each entry that it finds there as flushed.
-//! So the follower trusts neither the lock nor gossip, and works beside a saving pod of any
+//! So the standby trusts neither the lock nor gossip, and works beside a saving pod of any
 //! release.
 //!
 //! A heartbeat is checked only after 30 to 60 s, and not at all if its TTL is at most 30 s. If two
 //! pods that cannot reach each other have room for only one pair of files, they replace each
-//! other's files, and each write can take the follower's whole wait.
+//! other's files, and each write can take the standby's whole wait.
 
 use super::host::{SaveReason, SaverHost};
 use crate::core::disk::contents::only_records;
@@ -17,11 +17,11 @@ use crate::core::disk::volume::{PLACES, Volume, if_found, journal_of};
 use crate::core::store::{DirtyCursor, SHARDS, SaveScope};
 use std::io;
 
-/// How long a change may be overdue before the follower saves the map itself. A save to a slow
+/// How long a change may be overdue before the standby saves the map itself. A save to a slow
 /// memory card takes up to 1.5 s.
 const GIVE_UP_AFTER_MS: u64 = 2_500;
 
-/// Each follower waits up to this much longer, as jitter. The first follower to give up then often
+/// Each standby waits up to this much longer, as jitter. The first standby to give up then often
 /// saves the writes of the others too.
 const MAX_STAGGER_MS: u32 = 500;
 
@@ -30,7 +30,7 @@ const MAX_STAGGER_MS: u32 = 500;
 /// known, and that write may be on disk already.
 const USUAL_WAIT_MS: u64 = 1_250;
 
-/// How long an exiting follower waits for the saving pod, whatever `SNAPSHOT_INTERVAL` is. It may
+/// How long an exiting standby waits for the saving pod, whatever `SNAPSHOT_INTERVAL` is. It may
 /// have to write a whole snapshot afterwards.
 const GIVE_UP_AT_EXIT_MS: u64 = 1_500;
 
@@ -38,13 +38,13 @@ const GIVE_UP_AT_EXIT_MS: u64 = 1_500;
 const LOOK_EVERY_MS: u64 = 500;
 const EXIT_LOOK_EVERY_MS: u64 = 20;
 
-pub(super) struct Follower {
+pub(super) struct Standby {
     /// How far the files have been read.
     read: Vec<FilePair>,
-    /// The entries that the follower is waiting to find on disk. Later changes stay dirty until
+    /// The entries that the standby is waiting to find on disk. Later changes stay dirty until
     /// these have all been found.
     flushing: Option<DirtyCursor>,
-    /// Whether the follower has gone back to the start of the files to look for the flushing
+    /// Whether the standby has gone back to the start of the files to look for the flushing
     /// entries.
     has_started_over: bool,
     exit_began_ms: Option<u64>,
@@ -57,7 +57,7 @@ pub(super) enum WriteStatus {
     Overdue,
 }
 
-impl Follower {
+impl Standby {
     /// Starts following: from now on the store marks only the entries that `scope` covers as
     /// dirty. `read` are the files that were read already, which hold none of those entries.
     pub fn begin(host: &mut dyn SaverHost, scope: SaveScope, read: Vec<FilePair>) -> Self {
@@ -93,7 +93,7 @@ impl Follower {
             if is_saved && !is_deferred_write_due(now_ms, host) {
                 break;
             }
-            // An error is ignored. The writes are then not found, so the follower will save them
+            // An error is ignored. The writes are then not found, so the standby will save them
             // itself in time.
             let _ = self.read_additions(name, cluster, &flushing, volume, host);
             is_saved = is_all_flushed(&mut flushing, host);

@@ -14,25 +14,25 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
 
 const MAX_TRANSFERS: usize = 8;
 
-pub struct TransferLimit {
+pub struct LargeValueLimit {
     /// When each running transfer began, the latest last.
     running: Mutex<Vec<Instant>>,
     ended: Condvar,
 }
 
 /// A running transfer, which ends on drop.
-pub struct Transfer<'a> {
-    limit: &'a TransferLimit,
+pub struct LargeValueSlot<'a> {
+    limit: &'a LargeValueLimit,
     began: Instant,
 }
 
-impl TransferLimit {
+impl LargeValueLimit {
     pub const fn new() -> Self {
         Self { running: Mutex::new(Vec::new()), ended: Condvar::new() }
     }
 
     /// Waits up to `timeout` until a transfer may begin.
-    pub fn begin(&self, timeout: Duration) -> Option<Transfer<'_>> {
+    pub fn begin(&self, timeout: Duration) -> Option<LargeValueSlot<'_>> {
         let deadline = Instant::now() + timeout;
         let mut running = lock(&self.running);
         loop {
@@ -40,7 +40,7 @@ impl TransferLimit {
             let wait = time_until_next(&running, now);
             if wait.is_zero() {
                 running.push(now);
-                return Some(Transfer { limit: self, began: now });
+                return Some(LargeValueSlot { limit: self, began: now });
             }
 
             let time_left = deadline.checked_duration_since(now)?;
@@ -61,7 +61,7 @@ fn time_until_next(running: &[Instant], now: Instant) -> Duration {
     backoff.saturating_sub(now - latest)
 }
 
-impl Drop for Transfer<'_> {
+impl Drop for LargeValueSlot<'_> {
     fn drop(&mut self) {
         lock(&self.limit.running).retain(|&began| began != self.began);
         self.limit.ended.notify_all();
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn beside_a_slow_transfer_quick_ones_follow_each_other_at_once() {
-        let limit = TransferLimit::new();
+        let limit = LargeValueLimit::new();
         let slow = limit.begin(Duration::ZERO).unwrap();
 
         let first = limit.begin(Duration::from_secs(60)).unwrap();
@@ -96,7 +96,7 @@ mod tests {
 
     #[test]
     fn a_transfer_that_may_not_begin_in_time_is_given_up() {
-        let limit = TransferLimit::new();
+        let limit = LargeValueLimit::new();
         *lock(&limit.running) = vec![Instant::now(); MAX_TRANSFERS];
         assert!(limit.begin(Duration::from_millis(1)).is_none());
     }
