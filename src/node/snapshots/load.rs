@@ -8,7 +8,8 @@ use super::folder::SnapshotFolder;
 use crate::config::Config;
 use crate::core::disk::{FoundFiles, restore};
 use crate::core::store::{SaveInterval, Store};
-use crate::node::state::{Node, empty_store, wall_time};
+use crate::node::from_config::empty_store;
+use crate::node::state::{Node, wall_time};
 use crate::sys::sync::lock;
 use std::sync::Mutex;
 
