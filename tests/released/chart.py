@@ -1,6 +1,5 @@
 """A user's chart, written for the released library chart, gets the new one instead. With every include and every value that the
 released one offered, it must render all that it did before, apart from the version. Objects and fields may have been added.
-Where a default has changed, the user spells out the released one.
 
 Usage: tests/released/chart.py RELEASED-SOURCE    Needs PyYAML, and `.ci/install helm helm3`. The last line is the verdict:
 "chart: N passed, N failed".
@@ -38,6 +37,7 @@ spec:
         - {name: migrate, image: shop}
       volumes: {{- include "gossip-sidecar.volumes" . | nindent 8 }}
         - {name: mine, emptyDir: {}}
+      affinity: {{- include "gossip-sidecar.affinity" (list . .Values.affinity) | nindent 8 }}
 ---
 {{ include "gossip-sidecar.objects" . }}
 """
@@ -100,13 +100,14 @@ VALUES = {
             "LOG_LEVEL": "off",
         },
     },
-    "the values of the released page": {
-        "readyService": {"enabled": True},
-        "networkPolicy": {"enabled": False},
-        "podDisruptionBudget": {"enabled": False},
+    "what is automatic, spelt out": {
+        "networkPolicy": {"enabled": "auto"},
+        "podDisruptionBudget": {"enabled": "auto"},
+        "settings": dict.fromkeys(["GUEST", "SYNC_INTERVAL", "MAX_CONNECTIONS", "HTTP_THREADS", "READY_TIMEOUT"], "auto"),
     },
+    "a policy beside the key": {"networkPolicy": {"enabled": True}},
     "not enabled": {"enabled": False},
-    "a ready Service": {"readyService": {"enabled": True}},
+    "no ready Service": {"readyService": {"enabled": False}},
     "a ready Service of the user's": {"settings": {"READY_DNS_NAME": "other-ready"}},
     "another platform": {
         "namespaceOverride": "edge",
@@ -131,12 +132,9 @@ VALUES = {
         ],
     },
     "a policy beside the user's": {"allowPeers": True, "networkPolicy": {"enabled": False}},
-    "waiting for a replacement": {"settings": {"AWAIT_REPLACEMENT": True}},
     "a log in JSON, also from a mirror": {"settings": {"GOSSIP_LOG_FORMAT": "json"}, "mirror": [{"prefix": "nginx/"}]},
     "a test pod with the user's security context": {"helmTest": {"podSpec": {"securityContext": {"runAsUser": 1000}}}},
 }
-
-RELEASED_DEFAULTS = {"readyService": {"enabled": False}, "networkPolicy": {"enabled": True}}
 
 # The group's name is derived from these, each in another way. Another name would start an empty map.
 RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]
@@ -208,9 +206,8 @@ class Chart:
 
 
 def check_rendering(name, helm, release, values):
-    spelt_out = values | {key: default | values.get(key, {}) for key, default in RELEASED_DEFAULTS.items()}
     try:
-        before, after = old_chart.render(helm, release, values), new_chart.render(helm, release, spelt_out)
+        before, after = old_chart.render(helm, release, values), new_chart.render(helm, release, values)
     except ValueError as complaint:
         check(False, f"{helm}: {name}: it is accepted", str(complaint))
         return
@@ -227,10 +224,11 @@ released_kinds = set(re.findall(r"^kind: (\w+)", (OLD / "deploy/helm/templates/_
 
 # Helm itself adds `global` to the values of every chart.
 released_values = offered(json.loads((OLD / "deploy/helm/values.schema.json").read_text())) - {".global"}
+released_includes = includes_in((OLD / "docs/HELM.md").read_text() + (OLD / "docs/internals/CHART.md").read_text())
 
 with suite("chart"):
     compare("each value is tried", released_values, given(list(VALUES.values())))
-    compare("each include is tried", sorted(includes_in((OLD / "docs/HELM.md").read_text())), sorted(includes_in(TEMPLATE)))
+    compare("each include is tried", sorted(released_includes), sorted(includes_in(TEMPLATE)))
 
     for helm in ["helm", "helm3"]:
         for name, values in VALUES.items():

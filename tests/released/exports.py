@@ -5,6 +5,7 @@ Usage: tests/released/exports.py RELEASED-BINARY NEW-BINARY    The last line is 
 
 import json
 import re
+import time
 from pathlib import Path
 
 from harness.report import check, suite
@@ -34,11 +35,11 @@ def carry(name, giver, taker, place):
 
 
 def by_key(exported):
-    """The lines of an export by their keys. A ttl is in minutes, rounded to tens, since it runs down meanwhile."""
+    """The lines of an export by their keys. Both forms of an expiry become the minutes that are left, rounded to tens."""
     lines = [json.loads(line) for line in exported.splitlines()]
     for line in lines:
-        line.pop("expiresMs", None)  # The release does not write it.
         if "ttl" in line:
+            line["expiresMs"] = round((line["expiresMs"] / 1000 - time.time()) / 60, -1)
             line["ttl"] = round(int(line["ttl"].removesuffix("ms")) / 60_000, -1)
     return {line.pop("key"): line for line in lines}
 
@@ -46,7 +47,7 @@ def by_key(exported):
 def carry_ttl_and_default(name, giver, taker, place):
     """Moves an expiring value and a default, to a sidecar that has the same default and to one that has none."""
     with_default = {"DEFAULTS_DIR": DEFAULTS}
-    expiring = {"value": "v", "ttl": 60}
+    expiring = {"value": "v", "ttl": 60, "expiresMs": 60}
     default = {"value": "hello", "default": True}
 
     with Sidecar(giver, place, with_default) as source:

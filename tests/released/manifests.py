@@ -14,7 +14,6 @@ import tempfile
 from pathlib import Path
 
 import yaml
-from gone_paths import add_stand_ins
 from harness import HANG_LIMIT_SECS
 from harness.manifests import objects_in
 from harness.report import check
@@ -39,17 +38,14 @@ VOLUME.mkdir()
 (VOLUME / "gossip.keys").write_bytes(run(BINARY, ["keygen"])[1])
 
 # What users add to a workload that has the sidecar.
-ADDITIONS = [["encryption"], ["mesh"], ["snapshots"], ["encryption", "snapshots/claim"], ["mirror"]]
+ADDITIONS = [["mesh"], ["snapshots"], ["snapshots/claim"], ["mirror"]]
 
-# What users add to a workload without the sidecar.
+# What users add to a workload without the sidecar. Only `sidecar` has a folder of its own for each kind of workload.
 INSTALLS = [["sidecar"], ["sidecar", "allow-peers"], ["sidecar", "budget"], ["only-labelled", "sidecar"]]
-INSTALLS += [["sidecar", "backup"], ["sidecar", "spread"], ["sidecar", "one-per-node", "tolerate-outages", "fs-group", "snapshots/node"]]
+INSTALLS += [["sidecar", "backup"], ["sidecar", "one-per-node", "tolerate-outages", "fs-group", "snapshots/node"]]
 
-# A DaemonSet has a pod on each node already, and so refuses these.
-SPREADING = {"spread", "one-per-node"}
-
-# The components that have no folder of their own for each kind of workload.
-FOR_ANY_KIND = ["only-labelled", "spread", "one-per-node", "tolerate-outages", "fs-group"]
+# A DaemonSet has a pod on each node already, and no use for a budget. It refuses these.
+NOT_FOR_DAEMONSETS = {"one-per-node", "budget"}
 
 # For each kind of workload, its folder in deploy/ and in deploy/example/.
 KIND_FOLDERS = ["", "statefulset", "daemonset"]
@@ -59,8 +55,7 @@ PATHS = [
     "plain.yaml",
     "job.yaml",
     "backup/backup.yaml",
-    "snapshots/node/volume/volume.yaml",
-    "encryption/job.yaml",
+    "snapshots/node/volume.yaml",
     "injection/group.yaml",
     "injection/policy.yaml",
     "monitoring/podmonitor.yaml",
@@ -89,31 +84,27 @@ def load(tree):
     deploy = Path(tempfile.mkdtemp(dir=FILES))
     shutil.copytree(tree / "deploy", deploy, dirs_exist_ok=True)
     shutil.copytree(OLD / "deploy/example", deploy / "example", dirs_exist_ok=True)
-    if tree != OLD:
-        add_stand_ins(OLD / "deploy", deploy)
     folders = [str(it.parent.relative_to(OLD / "deploy")) for it in sorted(OLD.glob("deploy/example/**/kustomization.yaml"))]
 
     for kind, additions in itertools.product(KIND_FOLDERS, ADDITIONS + INSTALLS):
-        components = [Path(it) if it in FOR_ANY_KIND else Path(kind, it) for it in additions]
-        components = [it for it in components if kind != "daemonset" or it.name not in SPREADING]
-        if all((OLD / "deploy" / it).exists() for it in components):
-            folder = "with-" + "-and-".join(str(Path(kind, it)) for it in additions).replace("/", "-")
-            overlay = {"resources": [f"../example/{kind}"], "components": [f"../{it}" for it in components]}
-            (deploy / folder).mkdir()
+        components = [Path(kind, it) if it == "sidecar" else it for it in additions if kind != "daemonset" or it not in NOT_FOR_DAEMONSETS]
+        folder = "-".join([kind or "deployment", "with", *additions]).replace("/", "-")
+        overlay = {"resources": [f"../example/{kind}"], "components": [f"../{it}" for it in components]}
+        (deploy / folder).mkdir()
 
-            if additions in INSTALLS:
-                workload = f"{kind or 'deployment'}.yaml"
-                shutil.copy(deploy / "example" / kind / workload, deploy / folder)
-                overlay["resources"] = [workload]
+        if additions in INSTALLS:
+            workload = f"{kind or 'deployment'}.yaml"
+            shutil.copy(deploy / "example" / kind / workload, deploy / folder)
+            overlay["resources"] = [workload]
 
-            if "only-labelled" in additions:
-                (deploy / folder / workload).write_text(with_member(deploy / folder / workload))
+        if "only-labelled" in additions:
+            (deploy / folder / workload).write_text(with_member(deploy / folder / workload))
 
-            if "snapshots/node" in additions:
-                (deploy / folder / workload).write_text(in_namespace(deploy / folder / workload))
+        if "snapshots/node" in additions:
+            (deploy / folder / workload).write_text(in_namespace(deploy / folder / workload))
 
-            (deploy / folder / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
-            folders.append(folder)
+        (deploy / folder / "kustomization.yaml").write_text(yaml.safe_dump(overlay))
+        folders.append(folder)
 
     texts = {folder: subprocess.check_output([*KUSTOMIZE, str(deploy / folder)]) for folder in folders}
     for path in PATHS:

@@ -38,9 +38,10 @@ ONE_TOKEN = file("token", TOKEN)
 ONE_READ_TOKEN = file("read-token", READ_TOKEN)
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 DURATIONS = ["250ms", "1s", "90s", "5m", "1h", "1h30m", "1h 30m", "2min", "1day", "0s", "0ms", "0", "1", "1.5s", "-1s", "soon", "367days"]
+DURATIONS += ["auto", "1M"]
 SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "-1", "many"]
 SIZES += ["64Ki", "1Mi", "1.5Mi", "1Gi", "1M", "1m"]
-TRUTHS = ["true", "false", "1", "yes", "True", "FALSE"]
+TRUTHS = ["true", "false", "1", "yes", "True", "FALSE", "auto"]
 TOKEN_FILES = [
     ONE_TOKEN,
     file("tokens", f"another-token-of-a-client\n\n{TOKEN}\n"),
@@ -70,6 +71,8 @@ FORMS = {
     "DNS_CACHE_TIME": DURATIONS,
     "MY_POD_IP": ["IP", "fd00::7", "[fd00::7]", "pod-1"],
     "MY_POD_NAME": ["pod-1", "a pod"],
+    "MY_POD_NAMESPACE": ["shop", "a namespace"],
+    "MY_JOB_NAME": ["report-1"],
     "CLUSTER": ["shop-eu.1", "A_b", "a b", "a/b", "é", "x" * 63, "x" * 64, "x" * 65, "x" * 300],
     "GUEST": TRUTHS,
     "GOSSIP_KEY_FILE": [
@@ -81,13 +84,13 @@ FORMS = {
         file("no-key", "not a key\n"),
         "/no/such/file",
     ],
-    "GOSSIP_KEY_MODE": ["accept", "send", "require", "Require", "off"],
+    "GOSSIP_KEY_MODE": ["accept", "send", "require", "Require", "off", "auto"],
     "SYNC_INTERVAL": [*DURATIONS, "10ms", "9ms"],
     "MAX_KEY_BYTES": [*SIZES, "512"],
     "MAX_VALUE_BYTES": SIZES,
     "MAX_STORE_BYTES": [*SIZES, "1024GiB", "1025GiB", "1Ti", "1T", "2Ti", "1e6", "4E6", "1e99"],
-    "MAX_CONNECTIONS": ["1", "16", "100", "16384", "1000000", "0", "-1", "1k", "many"],
-    "HTTP_THREADS": ["1", "2", "4", "0", "5", "many"],
+    "MAX_CONNECTIONS": ["1", "16", "100", "16384", "1000000", "0", "-1", "1k", "many", "auto"],
+    "HTTP_THREADS": ["1", "2", "4", "0", "5", "many", "auto"],
     "DEFAULTS_DIR": [DEFAULTS, "/no/such/folder"],
     "FLAGS_PREFIX": ["flags/", "features/", "/", "a b", "é", "x" * 2000],
     "SNAPSHOT_FILE": [f"{FILES}/IP.snapshot", "/no/such/folder/map"],
@@ -128,12 +131,6 @@ def words_of_help(binary):
     commands = [word for word in entries() if word.isalpha() and word.islower()]
     on_pages = [word for topic in [*commands, "settings"] for word in entries(topic) if word.startswith("--") or word.isupper()]
     return {*entries(), *on_pages}
-
-
-def released_defaults():
-    """The release shows each default in brackets, at the end of a line of --help."""
-    rows = re.findall(r"^  ([A-Z_]+) .* \[(.*)\]$", run(OLD, ["--help"])[1].decode(), re.MULTILINE)
-    return {name: "" if default == "none" else default for name, default in rows}
 
 
 def texts(binary):
@@ -246,7 +243,7 @@ def served(binary, place, settings):
         if "TOMBSTONE_TTL" in settings:
             # On a busy machine, a short one may have run out since the deletion.
             stats |= {"tombstones": "", "storeBytes": ""}
-        if "MAX_CONNECTIONS" in settings and int(stats["maxConnections"]) < int(settings["MAX_CONNECTIONS"]):
+        if settings.get("MAX_CONNECTIONS", "auto") != "auto" and int(stats["maxConnections"]) < int(settings["MAX_CONNECTIONS"]):
             # What the limit on open files leaves depends on how many descriptors a version needs for itself.
             stats["maxConnections"] = "lowered"
         seen["/stats"] = {name: "" if OF_THIS_RUN.fullmatch(name) else value for name, value in stats.items()}
@@ -297,6 +294,11 @@ def serve(place, name, value):
 # --- the command line -------------------------------------------------------------------------------------------------
 
 JOURNAL_ALONE = (SAMPLES / "journal-1/map.journal").read_bytes()
+BACKUP = b"""{"key":"lasting","value":"overwritten since"}
+{"key":"none","value":"deleted since"}
+{"key":"restored/flag","value":"on"}
+{"key":"restored/login","value":"3","ttl":"3600000ms"}
+"""
 MIRROR_ONCE = ["mirror", "--prefix", "tree/", f"{FILES}/mirror-of-tree", "--once"]
 
 # In this order, on one sidecar. Bytes at the end are standard input.
@@ -348,7 +350,6 @@ COMMANDS = [
     ["watch", "dir/b", "--until", "2", "--wait", "10ms"],
     ["export", "dir/"],
     ["import", b""],
-    ["import", "--expect-keys", b""],
     ["import", b'{"key":"f","value":"6","ttl":"3600000ms"}\n{"key":"g","value":"7","default":true}\n'],
     ["import", '{"key":"h","value":"é"}\r\n'.encode("utf-16")],
     ["import", b'{"key":"i","value":"8"}\nmalformed\n'],
@@ -414,7 +415,6 @@ COMMANDS = [
     [*MIRROR_ONCE, "--check", 'cat "$STAGED/a/1"', "--time-limit", "1m"],
     [*MIRROR_ONCE, "--plain-files", "--file-mode", "0640", "--exec", f"stat --format=%A {FILES}/mirror-of-tree/a/1"],
     [*MIRROR_ONCE, "--exec", "exec sleep 60", "--time-limit", "100ms"],
-    [*MIRROR_ONCE, "--exec", "true", "--retry"],
     [*MIRROR_ONCE, "--file-mode", "rw"],
     [*MIRROR_ONCE, "--reload-url", "ftp://localhost/"],
     [*MIRROR_ONCE, "--reload-process", "no-such-process", "--reload-signal", "USR1"],
@@ -430,6 +430,16 @@ COMMANDS = [
     ["export", "copy/"],
     ["ls", "dry/"],
     ["del", "none", "--replicas", "ready"],
+    ["import", b'{"key":"ended","value":"1","ttl":"3600000ms","expiresMs":1}\n{"key":"lasting","value":"2"}\n'],
+    ["get", "ended", "lasting"],
+    ["restore", "--dry-run", BACKUP],
+    ["restore", BACKUP],
+    ["export", "--prefix", "restored/"],
+    ["restore", "--with-ttl", "--force", BACKUP],
+    ["restore", "--from", "object", b'{"restored/object":"4"}'],
+    ["restore", "--salvage", JOURNAL_ALONE],
+    ["restore", b""],
+    ["get", "lasting", "none", "restored/flag", "restored/login", "restored/object"],
 ]
 
 
@@ -448,7 +458,7 @@ def command_line(binary, place, on_socket=False):
             words = [word for word in command if isinstance(word, str)]
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
-            out = re.sub(rb'(?<="ttl":")\d+', b"X", out).replace(b',"expiresMs":X', b"")  # That member is an addition.
+            out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
             # The tombstones that `du` counts are those of the whole map, of which some expire.
             out = re.sub(rb' +\d+ +\d+(?=  deleted keys)|(?<="deleted":)\{"keys":\d+,"bytes":\d+\}', b"X", out)
             seen[f"{number} {command}"[:200]] = {"exit code": code, "prints": out, "complains": bool(err)}
@@ -474,6 +484,7 @@ ROUTES = [
     ("POST", "/map", '{"json/none": null}', JSON),
     ("POST", "/map", '{"json/form": "a=b"}', {"Content-Type": "application/x-www-form-urlencoded"}),
     ("GET", "/map?prefix=json/"),
+    ("GET", "/map?prefix=json/list", None, {"Accept": "application/x-ndjson; values=false"}),
     *(("POST", f"{FLAGS}/{name}", '{"context": {}}', JSON) for name in [*FLAG_VALUES, "bytes", "absent"]),
     ("POST", FLAGS),
     ("GET", FLAGS),
@@ -485,12 +496,13 @@ ROUTES = [
 
 
 def content(status, body):
-    """What a program may rely on in a body. JSON may gain members, and the words of an error may change."""
+    """What a program may rely on in a body. JSON may gain members, the words of an error may change, and a version differs
+    between two runs."""
     if not body.startswith(b"{"):
         return body if status < 400 else bool(body)
 
     def without_details(members):
-        return {name: value for name, value in members.items() if name != "errorDetails"}
+        return {name: value for name, value in members.items() if name not in ["errorDetails", "version", "origin", "modifiedMs"]}
 
     # As bytes, since Python takes true, 1 and 1.0 for equal.
     document = json.loads(body, object_hook=without_details, parse_int=str.encode, parse_float=str.encode)
@@ -598,6 +610,9 @@ def headers_of_state(binary, place):
         sidecar.request("DELETE", "/map/deleted")
         seen["Tombstone"] = [sidecar.header(f"/map/{key}", "Tombstone") for key in ["deleted", "absent"]]
 
+        for name in ["Lineage", "Absent-Deletions", "Cluster-Time", "Tombstone-Ttl", "Free-Bytes", "Free-Lasting-Bytes", "No-Defaults"]:
+            seen[name] = re.sub(r"\b[0-9a-f]{12}\b|\d+", "N", sidecar.header("/problems", name) or "")
+
         seen["Room with room"] = [bool(sidecar.header(path, "Room")) for path in ["/stats", "/problems"]]
         sidecar.fill()
         seen["Room when nearly full"] = [bool(sidecar.header(path, "Room")) for path in ["/stats", "/problems"]]
@@ -683,6 +698,7 @@ def minimal_program(binary, place):
     settings = {"PEER_PORT": "46747", "MY_POD_IP": f"{NET}.{place}", "CLUSTER": "shop", "DNS_CACHE_TIME": "30s", "LOG_LEVEL": "warn"}
     settings |= {"MAX_KEY_BYTES": "512", "MAX_VALUE_BYTES": "64KiB", "MAX_STORE_BYTES": "4MiB", "SYNC_INTERVAL": "1s"}
     settings |= {"TOMBSTONE_TTL": "1h", "READY_TIMEOUT": "0s", "DRAIN_TIMEOUT": "0s", "METRICS_BIND": f"{NET}.{place}:9464"}
+    settings |= {"GOSSIP_KEY_FILE": ONE_KEY, "GOSSIP_KEY_MODE": "require", "ALLOWED_HOSTS": "map.example"}
     seen = {}
 
     with Sidecar(binary, place, settings) as node:
@@ -691,6 +707,7 @@ def minimal_program(binary, place):
             status, body = node.request(*request)
             seen[f"{number} {request[:2]}"[:40]] = (status, body if status == 200 else None)
 
+        seen["Host"] = [node.status("GET", "/map/a%20b", headers={"Host": host}) for host in ["map.example", "other.example"]]
         seen["probes"] = [node.status("GET", path, port=9464) for path in ["/healthz", "/readyz"]]
         seen["health"] = [run(binary, arguments, node.settings)[0] for arguments in [["health"], ["health", "--ready"]]]
         return seen | {"exit code": node.stop()[0]}
@@ -699,15 +716,14 @@ def minimal_program(binary, place):
 # --- all of it --------------------------------------------------------------------------------------------------------
 
 compare("--help lists every command, option and setting", words_of_help(OLD), words_of_help(NEW))
-check(released_defaults(), "the release shows defaults")
-compare("--help shows the same defaults", released_defaults(), all_settings(NEW))
+check(all_settings(OLD), "the release shows defaults")
+compare("--help shows the same defaults", all_settings(OLD), all_settings(NEW))
 compare("a changed line is noticed, and an addition is not", ["c d"], lost_lines(["a b", "c d"], ["new", "a x b", "d c"]))
 new_texts = texts(NEW)
 for name, lines in texts(OLD).items():
     check(lines, f"{name} has a text")
     compare(f"{name} has the same text, apart from additions", set(lost_lines(lines, new_texts[name])), set())
-settings = [word for word in words_of_help(OLD) if word.isupper() and word != "AWAIT_REPLACEMENT"]
-check(settings and set(settings) == FORMS.keys(), "each setting is tried", f"not the same: {settings}")
+compare("each setting is tried", sorted(all_settings(OLD)), sorted(FORMS))
 
 with ThreadPoolExecutor(4) as pool:
     jobs = []

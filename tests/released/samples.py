@@ -12,11 +12,12 @@ import re
 import subprocess
 import sys
 import textwrap
+import time
 from pathlib import Path
 from urllib.parse import quote
 
 from harness import ROOT
-from harness.report import eventually, suite
+from harness.report import check, eventually, suite
 from harness.sidecar import NET
 from harness.wait import until
 from sidecar import FILES, Sidecar, compare, run, time_after_all_changes, version_of
@@ -87,17 +88,40 @@ def write_ttl_and_default(folder):
     (folder / "defaults/greeting").write_text("hello")
 
     with ready_node({"DEFAULTS_DIR": str(folder / "defaults")}) as node:
-        command(node, "put", "expiring", "value", "--ttl", "1h")
+        command(node, "put", "expiring", "value", "--ttl", "365d")
+        command(node, "put", "brief", "value", "--ttl", "5s")
         (folder / "export").write_bytes(command(node, "export"))
+        until("the brief value expires", lambda: node.status("GET", "/map/brief") == 404)
+
+
+def records_in(export):
+    return {record["key"]: record for record in map(json.loads, export.splitlines())}
+
+
+def hours_left(record):
+    """None if its time is up. The `ttl` of a record without `expiresMs` begins anew at each import."""
+    left_ms = int(record["ttl"].removesuffix("ms"))
+    if "expiresMs" in record:
+        left_ms = min(left_ms, record["expiresMs"] - time.time() * 1000)
+    return left_ms / 3_600_000 if left_ms > 0 else None
 
 
 def check_ttl_and_default(folder):
-    with ready_node({"DEFAULTS_DIR": str(folder / "defaults")}) as node:
-        command(node, "import", stdin=(folder / "export").read_bytes())
-        lines = {line["key"]: line for line in map(json.loads, command(node, "export").splitlines())}
+    stored = (folder / "export").read_bytes()
 
-    compare("export: a ttl of an hour is kept", 1, round(int(lines["expiring"]["ttl"].removesuffix("ms")) / 3_600_000))
-    compare("export: a default stays one", True, lines["greeting"].get("default"))
+    with ready_node({"DEFAULTS_DIR": str(folder / "defaults")}) as node:
+        command(node, "import", stdin=stored)
+        imported = records_in(command(node, "export"))
+
+    compare("export: a default stays one", True, imported["greeting"].get("default"))
+    for key, record in records_in(stored).items():
+        if "ttl" not in record:
+            continue
+
+        if hours := hours_left(record):
+            check(abs(hours_left(imported[key]) - hours) < 0.1, f"export: the {key} value keeps its time", imported[key])
+        else:
+            check(key not in imported, f"export: the {key} value has ended")
 
 
 def write_changes(node, folder):
@@ -108,6 +132,7 @@ def write_changes(node, folder):
 
     apply(node, CHANGES)
     (folder / "versions.json").write_text(json.dumps(versions_of(node)))
+    (folder / "lineage").write_text(node.header("/problems", "Lineage"))
 
 
 def write_snapshot(folder):
@@ -135,6 +160,8 @@ def check_restore(folder):
         compare(f"{folder.name}: the files are accepted", [], problems_of(node))
         check_values(f"{folder.name}: the values are back, and no deleted one", node, VALUES | CHANGES)
         compare(f"{folder.name}: so are their versions", json.loads((folder / "versions.json").read_text()), versions_of(node))
+        if (folder / "lineage").exists():
+            compare(f"{folder.name}: so is the lineage", (folder / "lineage").read_text(), node.header("/problems", "Lineage"))
 
         # Whether its time is up depends on this machine's clock.
         for key in ["expired", "expiring"]:
@@ -181,18 +208,28 @@ def write_mirror(folder, *options):
         command(node, "mirror", "app/", folder, "--once", *options)
 
 
-def check_mirror(folder, *options):
-    def files():
-        return {key: (folder / key).read_bytes() if (folder / key).exists() else None for key in VALUES | CHANGES}
+def mirrored_files(folder):
+    return {key: (folder / key).read_bytes() if (folder / key).exists() else None for key in VALUES | CHANGES}
 
-    compare(f"{folder.name}: the sample has the old files", VALUES, files())
+
+def check_mirror(folder, *options):
+    compare(f"{folder.name}: the sample has the old files", VALUES, mirrored_files(folder))
 
     with ready_node() as node:
         apply(node, VALUES)
         apply(node, CHANGES)
         command(node, "mirror", "app/", folder, "--once", *options)
 
-    compare(f"{folder.name}: the mirror continues the folder", VALUES | CHANGES, files())
+    compare(f"{folder.name}: the mirror continues the folder", VALUES | CHANGES, mirrored_files(folder))
+
+
+def check_mirror_of_lost_map(folder):
+    """The folder's `sources` say that its files come from another map, so the new map's lack of them is no deletion."""
+    with ready_node() as node:
+        apply(node, {"text": b"second"})
+        command(node, "mirror", "app/", folder, "--once")
+
+    compare(f"{folder.name}: the files outlast the map", VALUES | {"text": b"second"}, mirrored_files(folder))
 
 
 def write_change_log(folder, log_format):
@@ -216,11 +253,12 @@ def check_change_log(folder, log_format):
         check_values(f"{log_format} log: rewind.sh finds the old values", node, VALUES)
 
 
-def back_up(node, folder, keep="14"):
+def back_up(node, folder, **variables):
     """One run of deploy/backup: the export, and the script that names the file and removes old ones."""
     [(_, script)] = re.findall(r"^( *)- \|\n((?:\1 .*\n|\n)+)", (ROOT / "deploy/backup/backup.yaml").read_text(), re.MULTILINE)
     script = textwrap.dedent(script).replace("/var/tmp", str(FILES)).replace("127.0.0.1:4747", f"{node.ip}:8081")
-    settings = {"PATH": os.environ["PATH"], "POD": "pod", "KEEP": keep, "UPLOAD": ""}
+    settings = {"PATH": os.environ["PATH"], "POD": "pod", "KEEP": "14", "UPLOAD": ""}
+    settings |= {"MY_NODE_NAME": "node", "MY_POD_NAMESPACE": "shop", "CLUSTER": "my-shop"} | variables
 
     command(node, "export", "--no-defaults", "--output", FILES / "exported")
     subprocess.run(["sh", "-ec", script, "keep"], cwd=folder, env=settings, check=True, stdout=subprocess.DEVNULL)
@@ -228,7 +266,7 @@ def back_up(node, folder, keep="14"):
 
 
 def serials_in(folder):
-    return sorted(int(it.name.partition("_")[0]) for it in folder.iterdir())
+    return sorted(int(it.name.partition("_")[0]) for it in folder.glob("*.ndjson"))
 
 
 def write_backups(folder):
@@ -252,8 +290,30 @@ def check_backups(folder):
         compare("backups: the next run continues the numbers", [1, 2, 3], serials_in(folder))
         compare("backups: and keeps the stored files", stored, {file: file.read_bytes() for file in folder.iterdir()})
 
-        back_up(node, folder, keep="1")
+        back_up(node, folder, KEEP="1")
         compare("backups: the last stored file is held, since this is another map", [2, 4], serials_in(folder))
+
+
+def write_backups_of_lost_maps(folder):
+    """Three maps leave one backup each. The first is given up, so it is settled, and an upload names the site."""
+    for variables in [{}, {"GIVE_UP": "1", "UPLOAD": "true"}, {}]:
+        with ready_node() as node:
+            apply(node, VALUES)
+            back_up(node, folder, **variables)
+
+    assert len(list(folder.glob("*.settled"))) == 1 and (folder / ".site").exists()
+
+
+def check_backups_of_lost_maps(folder):
+    site = (folder / ".site").read_text()
+
+    with ready_node() as node:
+        command(node, "restore", min(folder.glob("*.ndjson")))
+        check_values("lost maps: the settled backup is restored whole", node, VALUES)
+        back_up(node, folder, KEEP="1", UPLOAD=f'echo "$SITE" >"{FILES}/uploaded-for"')
+
+    compare("lost maps: the settled backup rotates, and the others are held", [2, 3, 4], serials_in(folder))
+    compare("lost maps: the site keeps its name", site, (FILES / "uploaded-for").read_text())
 
 
 # The folder in a sample, the first release that has it, its two functions, and their further arguments.
@@ -269,6 +329,8 @@ KINDS = [
     ("json-log", (0, 8, 0), write_change_log, check_change_log, "json"),
     ("logfmt-log", (0, 8, 0), write_change_log, check_change_log, "logfmt"),
     ("backups", (0, 10, 0), write_backups, check_backups),
+    ("backups-of-lost-maps", (0, 11, 0), write_backups_of_lost_maps, check_backups_of_lost_maps),
+    ("mirror-of-a-lost-map", (0, 11, 0), write_mirror, check_mirror_of_lost_map),
 ]
 
 

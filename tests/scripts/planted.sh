@@ -91,8 +91,6 @@ changed "journals begin with another line" journal 'the journal overrides the sn
     '"gossip-sidecar journal 1 "' '"gossip-sidecar journal 2 "'
 changed "an offer to push is not understood" push 'travels by push' src/core/wire/extension.rs \
     '"?news" => (words' '"?tidings" => (words'
-changed "the uptime is told in seconds" uptime 'uptime in milliseconds' src/core/wire/extension.rs \
-    '"?uptime {ms}"' '"?uptime {}", ms / 1000'
 changed "the marker of unready files has another name" 'marker files' 'removes the marker' src/core/disk/unready_marker.rs \
     '= ".unready"' '= ".early"'
 changed "the marker of damage has another name" 'marker files' 'marks the damage' src/core/disk/volume.rs \

@@ -5,11 +5,14 @@ use super::sharing::FORGETFUL;
 use super::volume_sharers::{Health, Locks, Sharers};
 use crate::support::seen;
 use gossip_sidecar::internals::core::disk::SaveReason;
-use gossip_sidecar::internals::core::store::{Store, Timestamp, UNREACHABLE_REVISION};
+use gossip_sidecar::internals::core::store::{Store, Timestamp};
 use siphasher::sip::SipHasher13;
 
 const DAY_MS: u64 = 86_400_000;
 const LOGIN_TTL_MS: u64 = 30 * DAY_MS;
+
+/// How every release since 0.6.0 stores a watermark of 7 ms.
+const WATERMARK_LINE: &str = "\nrevision 4611686018427387904 000000000007\n";
 
 /// A pod with a watermark, and with a receipt and a version vector item of this peer.
 fn add_evidence(pod: &mut Pod, peer: u32) {
@@ -32,7 +35,7 @@ fn has_watermarks(store: &Store, peer: u32) -> [bool; 2] {
 fn append_save_without_watermarks(pod: &mut Pod) {
     let journal = pod.disk.read(JOURNAL);
     let text = String::from_utf8(journal).unwrap();
-    assert!(text.contains(&format!("revision {UNREACHABLE_REVISION} ")), "{text}");
+    assert!(text.contains(WATERMARK_LINE), "{text}");
 
     let last_batch = text.lines().rfind(|line| line.starts_with("batch ")).unwrap();
     let previous = u64::from_str_radix(last_batch.rsplit(' ').next().unwrap(), 16).unwrap();
