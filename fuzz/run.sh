@@ -25,7 +25,7 @@ for option in sanitizer-coverage-level=4 sanitizer-coverage-inline-8bit-counters
     sanitizer-coverage-trace-compares simplifycfg-branch-fold-threshold=0; do
     flags+=("-Cllvm-args=-$option")
 done
-export RUSTFLAGS="${flags[*]}"
+export CARGO_BUILD_RUSTFLAGS="${flags[*]}"
 out=${CARGO_TARGET_DIR:-../target}/fuzz
 # With an explicit target cargo does not apply the flags to build scripts.
 host=$(rustc -vV | sed -n 's/^host: //p')
