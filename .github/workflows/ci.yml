@@ -14,13 +14,13 @@ jobs:
       image: rust:1.100.1-bookworm
       options: --privileged --cgroupns=host
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # The last release is built from its commit.
           fetch-depth: 0
           persist-credentials: false
       # A release never changes, and tests/released/run.sh builds it if it is missing.
-      - uses: actions/cache@v5
+      - uses: actions/cache@v6
         with:
           path: target/released
           key: released-bookworm-${{ hashFiles('tests/released/run.sh') }}
@@ -54,7 +54,7 @@ jobs:
     runs-on: ${{ matrix.builder }}
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: docker build -f Dockerfile.scratch -t gossip-sidecar --platform ${{ matrix.platform }} .
@@ -71,7 +71,7 @@ jobs:
     env:
       RUSTUP_TOOLCHAIN: 1.100.0
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
@@ -81,7 +81,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: cargo install --locked cargo-audit

@@ -19,7 +19,7 @@ jobs:
       image: rust:1.100.1-bookworm
       options: --privileged --cgroupns=host
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
