@@ -81,7 +81,6 @@ impl<'a> Json<'a> {
 
     /// `None` for any other value, and for a number that is too large for a float.
     pub fn number(self) -> Option<f64> {
-        // `str::parse` would add a second parser of floats to the binary, with a table of 10 kB.
         serde_json::from_str(self.text).ok()
     }
 
@@ -152,12 +151,6 @@ impl<'a> Json<'a> {
         names: [&str; N],
     ) -> ([Option<Self>; N], Option<Self>) {
         let mut values = [None; N];
-        let first_other_name = self.find_members(&names, &mut values);
-        (values, first_other_name)
-    }
-
-    /// Not generic, since each number of names would add its own copy to the binary.
-    fn find_members(self, names: &[&str], values: &mut [Option<Self>]) -> Option<Self> {
         let mut first_other_name = None;
         self.visit_children(&mut |name, value| {
             // The elements of an array have no names.
@@ -170,7 +163,7 @@ impl<'a> Json<'a> {
             }
             ControlFlow::Continue(())
         });
-        first_other_name
+        (values, first_other_name)
     }
 
     /// Calls `visit` with the name and value of each member of an object, or with `None` and each

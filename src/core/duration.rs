@@ -21,7 +21,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 
 /// Formats a duration as seconds, without trailing zeros.
 pub fn format_seconds(time: Duration) -> String {
-    // Formatting a float would add much code to the binary.
+    // A float would print 1.14 s as 1.1400000000000001.
     let text = format!("{}.{:09}", time.as_secs(), time.subsec_nanos());
     text.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
