@@ -1,43 +1,40 @@
 # shellcheck shell=bash
-# The proof of deletion for values with a TTL, guests, and pods that are alone. Sourced by tests/scripts/mutations.sh.
+# A deleted key stays deleted.
 
-# Guards against a fast clock that are weaker than the expiry watermarks. Each drops a live key in the swarm of absences.
-absence "weaker guard: none" store/seen_versions.rs '&& !may_have_expired' '&& (!may_have_expired || true)'
-absence "weaker guard: the present clock" store/map.rs 'self.dirty.note_time(uptime_ms);' \
-    'self.dirty.note_time(uptime_ms); self.proof.watermarks = Default::default(); self.proof.watermarks.raise(self.cluster_time(wall));'
-absence "weaker guard: watermarks that are never passed on" exchange/mod.rs 'store.proof.watermarks.merge(watermarks);' 'let _ = &store;'
-absence "weaker guard: only the watermarks of the peer" store/seen_versions.rs \
-    '|| holder_watermarks.may_have_removed(expires_at)' '|| holder_watermarks.may_have_removed(expires_at) && false'
-absence "the proof leaves out keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks && false {'
+# Tombstones.
+mutation "a tombstone is purged too early" store/expiry.rs '.saturating_add(self.ttl_ms())' '.saturating_add(self.ttl_ms() / 2)' store::
+mutation "two settings of TOMBSTONE_TTL never agree" store/expiry.rs \
+    'self.ttl_source = ttl_source;' 'let _ = ttl_source;' scenarios::tombstone_ttls
+mutation "an offline node purges its deletions" store/expiry.rs \
+    'ms.saturating_add(half_ttl_ms) <= uptime_ms' 'false && ms.saturating_add(half_ttl_ms) < uptime_ms' scenarios::absences
+mutation "a late deletion is purged at once" store/map.rs 'if is_late &&' 'if false && is_late &&' scenarios::absences
+mutation "what a node with a slow clock deletes is forgotten at once" store/peer_clocks.rs \
+    '.clamp(earliest,' '.clamp(earliest.min(Timestamp::BEGINNING),' exchange::isolation
+mutation "a value that replaces a tombstone is ephemeral" store/entry.rs \
+    'EntryState::Expired { .. } => false' 'EntryState::Expired { .. } => true' scenarios::expiry
+mutation "a record stays ephemeral though it replaces a lasting value" store/map.rs \
+    'if lasts_long_enough {' 'if lasts_long_enough || true {' store::merging
+mutation "deletions of expiring keys are dropped above the quota" store/map.rs \
+    'None => {}' \
+    'None if record.is_ephemeral() && self.bytes() > self.limits.max_store_bytes => return Merged::Outdated, None => {}' exchange::full
+mutation "a DNS outage counts as being alone" gossip/membership/group.rs '&& !members.discovery.is_silent()' '' scenarios::lone_pods
 
-watermarks() {
-    mutation "watermarks: $1" "src/core/$2" "${@:3}" --test core_tests exchange::watermarks
-}
-watermarks "they are passed on only with the version vector" exchange/mod.rs \
-    'store.proof.watermarks.merge(watermarks);' 'if self.params.is_isolated { store.proof.watermarks.merge(watermarks); }'
-watermarks "evidence without them covers keys with a ttl" store/seen_versions.rs 'if has_watermarks {' 'if has_watermarks || true {'
-watermarks "a purged tombstone raises none" store/map.rs 'self.proof.watermarks.raise(start);' 'let _ = start;'
-watermarks "an outdated tombstone raises none" store/map.rs 'self.proof.watermarks.raise(expired_at);' 'let _ = expired_at;'
-watermarks "an ephemeral tombstone comes without them" exchange/mod.rs 'if watermarks.must_precede(entry) &&' 'if false &&'
-watermarks "an ephemeral tombstone goes with the hello" exchange/kind.rs ' && !store.proof.watermarks.must_precede(entry)' ' && (store.live() < usize::MAX)'
-news "an ephemeral tombstone is pushed without its watermarks" push/outbox.rs ' || store.proof.watermarks.must_precede(entry)' ''
-watermarks "a purged deletion raises them" store/map.rs '.filter(|_| !hid_unexpired_value)' ''
-watermarks "there is only one" store/expiry_watermarks.rs 'time.unix_ms() / ERA_MS' 'time.unix_ms() / Timestamp::END_OF_TIME.unix_ms()'
-watermarks "they are told only once" exchange/mod.rs 'if self.summary.watermark_level != level {' 'if self.summary.watermark_level.is_none() {'
+# Absences that outlast the tombstones.
+mutation "an isolated node brings deleted keys back" exchange/isolation.rs '|| entry.is_tombstone() {' '|| true {' exchange::isolation
+mutation "a frozen process reads what waited in its sockets" gossip/lifecycle/isolation.rs \
+    'self.epoch = Epoch { began_at_uptime_ms: uptime_ms };' '' scenarios::isolation::records_that_waited
+mutation "a suspended machine is not isolated" gossip/lifecycle/isolation.rs \
+    '.max(by_wall_clock_ms)' '.max(by_wall_clock_ms.min(0))' scenarios::absences
+mutation "a guest ends an isolation" gossip/lifecycle/rejoin.rs \
+    'if is_in_touch {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {' scenarios::absences
+mutation "the proof leaves out keys with a ttl" store/seen_versions.rs \
+    'if has_watermarks {' 'if has_watermarks && false {' scenarios::absences
+mutation "a node that was cut off asks nobody first" gossip/lifecycle/rejoin.rs \
+    'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)' exchange::rejoining
+mutation "a snapshot is sent before the peers were asked" gossip/lifecycle/rejoin.rs 'store.root().count > 0' 'false' power_cuts::
 
-absence "a guest ends an isolation" gossip/lifecycle/rejoin.rs \
-    'if is_in_touch {' 'if keeps_in_touch || (summary.is_complete() && called.is_some()) {'
-absence "a guest takes the only tombstones away" exchange/conclusions.rs \
-    'if !is_confirmed && ' 'if self.gaps.peer_will_lack && '
-absence "a guest carries the keys of a pod that was cut off to the group" gossip/lifecycle/rejoin.rs \
-    '= summary.is_guest && summary.claimed.is_isolated' '= false && summary.claimed.is_isolated'
-returning "one bystander uses up the wait of all" gossip/lifecycle/rejoin.rs 'if peer_kind != PeerKind::Bystander ||' 'if true ||'
-
-lone_pod() {
-    mutation "lone pods: $1" "src/core/$2" "${@:3}" --test core_tests scenarios::lone_pods
-}
-lone_pod "one DNS answer makes a pod alone" gossip/membership/group.rs 'has_lasted && is_list' '(has_lasted || true) && is_list'
-lone_pod "a DNS outage counts as being alone" gossip/membership/group.rs '&& !members.discovery.is_silent()' ''
-lone_pod "a guest's TOMBSTONE_TTL is adopted" exchange/conclusions.rs 'if !self.summary.claimed.is_draining {' 'if true {'
-lone_pod "each Job waits for a single replica" gossip/lifecycle/rejoin.rs 'Self::Alone' 'Self::Expected'
-lone_pod "a guest keeps a pod from being alone" gossip/membership/group.rs 'member.process().is_some() && !member.is_guest();' 'member.process().is_some();'
+# Files.
+mutation "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false' journal::
+mutation "a purged entry stays on disk" store/dirty.rs 'if restore_could_revive_key' 'if false' journal::
+mutation "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {' journal::
+mutation "provably deleted keys are merged" disk/saver/merge.rs '!was_deleted &&' '(!was_deleted || true) &&' journal::

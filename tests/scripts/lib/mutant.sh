@@ -56,6 +56,6 @@ require_rules() {
 
     # The dependencies need not be compiled again. The sidecar will be, since the copied source is newer.
     if [ -d "$real_target/long-tests" ] && [ ! -d "$CARGO_TARGET_DIR/long-tests" ]; then
-        (cd "$real_target" && cp --archive --parents long-tests/{.fingerprint,build,deps/lib*} "$CARGO_TARGET_DIR")
+        (cd "$real_target" && cp --archive --parents long-tests/build "$CARGO_TARGET_DIR")
     fi
 }

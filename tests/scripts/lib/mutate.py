@@ -1,10 +1,10 @@
 """Breaks rules in the current directory, which is a copy of the project, and demands that each break is noticed.
 
-Usage: mutate.py PROJECT TARGET-FOLDER [--draw SEED]    for mutations.sh: a Rust test must fail
-       mutate.py --planted PROJECT                      for planted.sh: a suite of that project must print a finding about the program
+Usage: mutate.py                      for mutations.sh: a test of the core must fail
+       mutate.py --planted PROJECT    for planted.sh: a suite of that project must print a finding about the program
 
-Standard input has the fields of each rule, each followed by a zero byte: NAME, FILE, OLD, NEW, and then the arguments for
-`cargo test`, or else the finding and the suite's command.
+Standard input has the fields of each rule, each followed by a zero byte: NAME, FILE, OLD, NEW, and then the filters of
+the tests, or else the finding and the suite's command.
 
 Compiling takes far longer than testing, so most mutations share one build: a function gets a mutated copy of its body, which
 runs if the program lies in the folder of that mutation. The rest, such as changed constants, are built one by one meanwhile.
@@ -14,7 +14,6 @@ import contextlib
 import functools
 import json
 import os
-import random
 import re
 import shlex
 import shutil
@@ -28,9 +27,6 @@ from pathlib import Path
 
 # A broken rule may make a test run forever. This allows for a low priority on a busy machine.
 HANG_LIMIT_SECS = 1800
-
-# So many mutations are drawn, if they can share a build.
-DRAWN = 4
 
 # The programs of mutation N are in the folder N. Those in the folder 0 have no mutation.
 MUTANTS = Path(os.environ["CARGO_TARGET_DIR"], "mutants").resolve()
@@ -74,26 +70,22 @@ class TestedMutation(Mutation):
     FIELDS = 5
     AT_A_TIME = os.cpu_count()
     VERDICT = "mutations"
+    BUILD_COMMAND = ("test", "--no-run", "--test=core_tests")
 
     finding = r"^test \S+ .*\.\.\. FAILED"
 
     def __init__(self, number, *fields):
         super().__init__(number, *fields[:4])
-        self.target, filters = re.fullmatch(r"(--lib|--test \S+)(.*)", fields[4]).groups()
-        self.filters = [word for word in filters.split() if word != "--"] or [""]
+        self.filters = fields[4].split()
 
     def tests(self):
-        return [test for test in tests_of(self.target) if any(word in test for word in self.filters)]
+        return [test for test in core_tests() if any(word in test for word in self.filters)]
 
     def stale_filters(self):
-        return [word for word in self.filters if not any(word in test for test in tests_of(self.target))]
-
-    @staticmethod
-    def build_command(mutations):
-        return ["test", "--no-run", *" ".join({mutation.target for mutation in mutations}).split()]
+        return [word for word in self.filters if not any(word in test for test in core_tests())]
 
     def start(self):
-        return start_tests(self.number, self.target, self.tests())
+        return start_tests(self.number, self.tests())
 
 
 class PlantedMutation(Mutation):
@@ -103,15 +95,12 @@ class PlantedMutation(Mutation):
     # The suites mostly wait.
     AT_A_TIME = 3
     VERDICT = "planted"
+    BUILD_COMMAND = ("build", "--bins", "--example=faults")
 
     def __init__(self, number, *fields):
         super().__init__(number, *fields[:4])
         self.finding = fields[4]
         self.suite, *self.arguments = shlex.split(fields[5])
-
-    @staticmethod
-    def build_command(mutations):
-        return ["build", "--bins", "--example=faults"]
 
     def start(self):
         binary = MUTANTS / str(self.number) / "gossip-sidecar"
@@ -122,50 +111,38 @@ class PlantedMutation(Mutation):
         return start([Path(sys.argv[2], "tests/released/run.sh"), binary, *self.arguments], HANG_LIMIT="30s")
 
 
-# --- choosing ---
+# --- choosing the tests ---
 
 
 @functools.cache
-def tests_of(target):
-    """The tests that may catch a mutation, as the project's own build lists them. Of the ignored ones, only those of `host` are quick."""
+def core_tests():
+    """The tests that may catch a mutation. The ignored ones are too slow."""
 
     def listed(*options):
-        command = ["cargo", "test", "--profile=long-tests", "--locked", "--quiet", "--target-dir", sys.argv[2], *target.split()]
-        output = subprocess.check_output([*command, "--", "--list", *options], cwd=sys.argv[1], text=True)
+        output = subprocess.check_output([MUTANTS / "0" / "core_tests", "--list", *options], text=True)
         return re.findall(r"^(\S+): test$", output, re.MULTILINE)
 
     ignored = listed("--ignored")
-    return [test for test in listed() if test not in ignored or "::host_" in test]
+    return [test for test in listed() if test not in ignored]
 
 
 def require_tests(mutations):
-    stale = [f"FAILED  {it.name}: no test of {it.target} matches {word}" for it in mutations for word in it.stale_filters()]
+    stale = [f"FAILED  {it.name}: no test of the core matches {word}" for it in mutations for word in it.stale_filters()]
     if stale:
         sys.exit("\n".join([*stale, f"mutations: 0 passed, {len(stale)} failed"]))
-
-
-def draw(mutations, seed):
-    """What one build can hold. Only the tests of the core have no clock, and so give the same verdict at the lowest priority."""
-    report(f"drawing with SEED={seed}")
-    candidates = [mutation for mutation in mutations if mutation.target == "--test core_tests"]
-    random.Random(seed).shuffle(candidates)
-
-    if not candidates[0].can_share_build():
-        return candidates[:1]
-    return [mutation for mutation in candidates if mutation.can_share_build()][:DRAWN]
 
 
 # --- building ---
 
 
 def build(mutations):
-    """Returns the programs by name, and the compiler's errors. That of the unit tests is "lib"."""
-    command = ["cargo", *mutations[0].build_command(mutations), "--profile=long-tests", "--locked", "--message-format=json"]
+    """Returns the programs by name, and the compiler's errors."""
+    command = ["cargo", *mutations[0].BUILD_COMMAND, "--profile=long-tests", "--locked", "--message-format=json"]
     done = subprocess.run(command, capture_output=True, text=True)
     binaries, errors = {}, []
     for line in map(json.loads, done.stdout.splitlines()):
         if line.get("executable"):
-            binaries["lib" if line["target"]["kind"] == ["lib"] else line["target"]["name"]] = line["executable"]
+            binaries[line["target"]["name"]] = line["executable"]
         elif line["reason"] == "compiler-message" and line["message"]["level"] == "error":
             errors.append(line["message"])
     if done.returncode and not errors:
@@ -243,12 +220,9 @@ def end(process):
         os.killpg(process.pid, signal.SIGTERM)
 
 
-def start_tests(number, target, names):
-    folder = MUTANTS / str(number)
-    tests = folder / target.split()[-1].removeprefix("--")
+def start_tests(number, names):
     # Several threads, so that a slow test does not hold up one that fails at once.
-    options = ["--test-threads=4", "--include-ignored", "--exact"]
-    return start([tests, *options, *names], GOSSIP_SIDECAR_BINARY=str(folder / "gossip-sidecar"))
+    return start([MUTANTS / str(number) / "core_tests", "--test-threads=4", "--exact", *names])
 
 
 def watch(process, finding):
@@ -289,34 +263,33 @@ def is_caught(mutation):
     return bool(found)
 
 
-def fails_unmutated(target, mutations):
+def fails_unmutated(mutations):
     """A test that always fails would catch every mutation."""
-    names = {test for mutation in mutations if mutation.target == target for test in mutation.tests()}
-    process = start_tests(0, target, names)
+    process = start_tests(0, {test for mutation in mutations for test in mutation.tests()})
     found, earlier = watch(process, TestedMutation.finding)
 
     if process.returncode or found:
-        report(f"FAILED  {target} without any mutation: {found or ''.join(earlier[-10:])}")
+        report(f"FAILED  without any mutation: {found or ''.join(earlier[-10:])}")
     return bool(process.returncode or found)
 
 
 def run(kind, mutations, pool):
-    """Returns how many mutations were caught, and how many test programs fail without any."""
-    # In CI, the step `rust` has run the tests without any mutation.
-    has_controls = kind is TestedMutation and "--draw" not in sys.argv
-    needs_shared_build = has_controls or any(mutation.can_share_build() for mutation in mutations)
+    """Returns how many mutations were caught, and whether a test fails without any."""
+    has_control = kind is TestedMutation
+    needs_shared_build = has_control or any(mutation.can_share_build() for mutation in mutations)
 
     shared, binaries = build_shared(mutations) if needs_shared_build else ([], {})
     install(binaries, [0, *(mutation.number for mutation in shared)])
     report(f"{len(shared)} of {len(mutations)} mutations share one build")
+    if has_control:
+        require_tests(mutations)
 
-    targets = {mutation.target for mutation in mutations} if has_controls else []
-    controls = [pool.submit(fails_unmutated, target, mutations) for target in targets]
     runs = [pool.submit(is_caught, mutation) for mutation in shared]
-
     alone = [mutation for mutation in mutations if mutation not in shared]
     runs += [pool.submit(is_caught, mutation) for mutation in alone if build_alone(mutation)]
-    return sum(it.result() for it in runs), sum(it.result() for it in controls)
+
+    caught = sum(it.result() for it in runs)
+    return caught, has_control and fails_unmutated(mutations)
 
 
 def main():
@@ -326,14 +299,9 @@ def main():
     mutations = [kind(number, *fields[at : at + kind.FIELDS]) for number, at in enumerate(starts, 1)]
     if not mutations:
         sys.exit("no mutation matches")
-    if kind is TestedMutation:
-        require_tests(mutations)
 
-    if "--draw" in sys.argv:
-        mutations = draw(mutations, sys.argv[-1])
-    else:
-        # Many builds follow each other.
-        os.environ["CARGO_INCREMENTAL"] = "1"
+    # Many builds may follow each other.
+    os.environ["CARGO_INCREMENTAL"] = "1"
 
     shutil.rmtree(MUTANTS, ignore_errors=True)
     with open("src/lib.rs", "a") as lib:
