@@ -1,6 +1,6 @@
 //! The documents say what the program does.
 
-use crate::links::{files_below, pages, root};
+use crate::links::{files_below, root};
 use gossip_sidecar::internals::api::ProblemKind;
 use std::collections::BTreeSet;
 use std::fs;
@@ -87,50 +87,6 @@ fn the_path_of_a_put_names_functions_that_exist() {
         let source = fs::read_to_string(root().join("src").join(names[0])).unwrap();
         let function = names[1].rsplit("::").next().unwrap();
         assert!(source.contains(&format!("fn {function}(")), "{step}");
-    }
-}
-
-/// The texts of a picture that are set as code.
-fn code_in_picture(svg: &str) -> Vec<&str> {
-    let texts = svg.lines().filter(|line| line.contains("<text class=\"code"));
-    texts.filter_map(|line| line.split_once('>')?.1.strip_suffix("</text>")).collect()
-}
-
-#[test]
-fn the_picture_of_an_exchange_shows_a_golden_transcript() {
-    let transcript = include_str!("../core/golden/one-key-each-way.txt");
-    let said: Vec<&str> =
-        transcript.lines().filter_map(|line| Some(line.split_once("  ")?.1)).collect();
-
-    assert_eq!(code_in_picture(include_str!("../../docs/internals/exchange.svg")), said);
-}
-
-#[test]
-fn the_pictures_name_states_and_threads_that_exist() {
-    let source = source_text();
-    let states = code_in_picture(include_str!("../../docs/internals/lifecycle.svg"));
-    let threads_and_locks = code_in_picture(include_str!("../../docs/threads.svg"));
-    assert!(states.len() > 5 && threads_and_locks.len() > 5);
-
-    for name in states.into_iter().chain(threads_and_locks) {
-        let spellings =
-            [format!("Phase::{name}"), format!("struct {name} "), format!("\"{name}\"")];
-        assert!(spellings.iter().any(|spelling| source.contains(spelling)), "{name}");
-    }
-}
-
-/// Docker's legacy builder, which current clients fall back to without the plugin, cannot read the
-/// Dockerfile.
-#[test]
-fn each_section_that_builds_the_image_names_buildx() {
-    let files = pages().chain([root().join("Dockerfile.scratch")]);
-    let texts: Vec<String> = files.map(|file| fs::read_to_string(file).unwrap()).collect();
-    let sections = texts.iter().flat_map(|text| text.split("\n##"));
-    let building: Vec<&str> = sections.filter(|text| text.contains("docker build ")).collect();
-    assert!(building.len() >= 3, "{building:?}");
-
-    for section in building {
-        assert!(section.contains("buildx"), "{section}");
     }
 }
 

@@ -34,7 +34,7 @@ fn is_page(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "md")
 }
 
-pub fn pages() -> impl Iterator<Item = PathBuf> {
+fn pages() -> impl Iterator<Item = PathBuf> {
     let others = ["tests/README.md", "fuzz/README.md"].map(|page| root().join(page));
     files().filter(|file| is_page(file) && !file.ends_with(TEMPLATE)).chain(others)
 }
