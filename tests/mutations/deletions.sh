@@ -31,10 +31,14 @@ mutation "the proof leaves out keys with a ttl" store/seen_versions.rs \
     'if has_watermarks {' 'if has_watermarks && false {' scenarios::absences
 mutation "a node that was cut off asks nobody first" gossip/lifecycle/rejoin.rs \
     'withholds_up_to: Some(newest)' 'withholds_up_to: Some(newest).filter(|_| false)' exchange::rejoining
+mutation "a rejoining node takes an old value without asking" exchange/mod.rs \
+    '&record, self.summary.claimed.is_draining) {' '&record, self.summary.claimed.is_draining) && false {' exchange::rejoining
 mutation "a snapshot is sent before the peers were asked" gossip/lifecycle/rejoin.rs 'store.root().count > 0' 'false' power_cuts::
 
 # Files.
-mutation "a reboot purges kept deletions" disk/progress.rs 'was_out_of_touch = true' 'was_out_of_touch = false' journal::
-mutation "a purged entry stays on disk" store/dirty.rs 'if restore_could_revive_key' 'if false' journal::
-mutation "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {' journal::
-mutation "provably deleted keys are merged" disk/saver/merge.rs '!was_deleted &&' '(!was_deleted || true) &&' journal::
+mutation "a reboot purges kept deletions" disk/progress.rs \
+    'was_out_of_touch = true' 'was_out_of_touch = false' journal::a_deletion_that_no_peer
+mutation "a purged entry stays on disk" store/dirty.rs 'if restore_could_revive_key' 'if false' journal::a_deleted_login_stays_gone
+mutation "a stale file brings deleted keys back" disk/restore.rs 'if files.len() > 1 {' 'if false {' journal::healing::files_with_a_key_that
+mutation "provably deleted keys are merged" disk/saver/merge.rs \
+    '!was_deleted &&' '(!was_deleted || true) &&' journal::healing::a_recent_value_stays_out

@@ -27,11 +27,11 @@ mutation "a look-up that finds nothing says that a node is alone" gossip/members
 mutation "a failed look-up means that there is nobody" gossip/membership/discovery.rs \
     'Self::Unknown => return None,' 'Self::Unknown => (Coverage::Empty, Vec::new()),' scenarios::promises
 mutation "a DNS answer without the pod is believed" gossip/membership/discovery.rs \
-    'Self::Complete(_) | Self::NoRecords' 'Self::NoRecords' scenarios::dns_cache scheduler::introductions
+    'Self::Complete(_) | Self::NoRecords' 'Self::NoRecords' scenarios::dns_cache
 mutation "a pod that is too small for the map becomes ready" gossip/lifecycle/readiness.rs \
     '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))' scenarios::room
 mutation "a pod is ready before the others know it" gossip/lifecycle/readiness.rs \
-    'uptime_ms < self.join_deadline_ms' 'false' scenarios::joining scheduler::introductions
+    'uptime_ms < self.join_deadline_ms' 'false' scenarios::joining
 
 # A time-out makes a pod ready, but does not give it the map.
 mutation "a timeout gives the map" gossip/lifecycle/degraded.rs \

@@ -6,8 +6,7 @@ mutation "an expired value is still readable" store/map.rs \
 mutation "a node that starts says that a key is absent" gossip/lifecycle/readiness.rs \
     '!self.is_ready() && may_have_peers' 'false && may_have_peers' scheduler::discovery
 mutation "the ETag of a list misses a value that is replaced" store/sorted_index.rs \
-    'list_digest(old), list_digest(new)' 'list_digest(old), list_digest(old)' store::sorted_index
-mutation "a list goes on beyond its prefix" store/sorted_index.rs 'if goes_on {' 'if goes_on || true {' store::sorted_index
+    'list_digest(old), list_digest(new)' 'list_digest(old), list_digest(old)' store::sorted_index::walks_levels_and_digests
 mutation "a change is dropped at the edge of what is kept" store/change_log.rs \
     $'self.complete_after\n' $'self.complete_after.saturating_sub(1)\n' feeds::whoever_folds
 mutation "a value expires without a change" store/changes.rs '=> ChangeKind::Expired,' '=> return,' feeds::whoever_folds

@@ -19,6 +19,7 @@ export ALL_SEEDS=1 FULL_SIZE=true
 mutation() { rule "$1" "src/core/$2" "${@:3}"; }
 
 for rules_file in tests/mutations/*.sh; do
+    # shellcheck source=/dev/null
     source "$rules_file"
 done
 

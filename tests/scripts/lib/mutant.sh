@@ -51,8 +51,8 @@ require_rules() {
     fi
     rm -rf "$copy"
     mkdir -p "$copy"
-    # Tests compare with transcripts in docs, the words and seeds in fuzz, and the manifest.
-    cp -r Cargo.toml Cargo.lock src tests bench examples docs fuzz k8s-deploy.yaml "$copy"
+    # Tests read the words and seeds in fuzz.
+    cp -r Cargo.toml Cargo.lock src tests bench examples fuzz "$copy"
 
     # The dependencies need not be compiled again. The sidecar will be, since the copied source is newer.
     if [ -d "$real_target/long-tests" ] && [ ! -d "$CARGO_TARGET_DIR/long-tests" ]; then

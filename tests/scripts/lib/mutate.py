@@ -63,6 +63,12 @@ class Mutation:
         body = self.function["body"].replace(self.old, self.new)
         return f"if crate::mutation() == {self.number} {{ return {{\n{body}}}; }}\n"
 
+    def has_error(self, shared_source, spans):
+        """Whether the compiler's errors point into this mutation's branch."""
+        branch = self.branch().encode()
+        start = shared_source.encode().index(branch)
+        return any(Path(span["file_name"]) == self.file and 0 <= span["byte_start"] - start < len(branch) for span in spans)
+
 
 class TestedMutation(Mutation):
     """One that a Rust test must catch."""
@@ -138,7 +144,7 @@ def require_tests(mutations):
 def build(mutations):
     """Returns the programs by name, and the compiler's errors."""
     command = ["cargo", *mutations[0].BUILD_COMMAND, "--profile=long-tests", "--locked", "--message-format=json"]
-    done = subprocess.run(command, capture_output=True, text=True)
+    done = subprocess.run(command, check=False, capture_output=True, text=True)
     binaries, errors = {}, []
     for line in map(json.loads, done.stdout.splitlines()):
         if line.get("executable"):
@@ -163,16 +169,12 @@ def build_shared(mutations):
         binaries, errors = build(mutations)
         if not errors:
             return shared, binaries
+
         spans = [span for error in errors for span in error["spans"]]
-
-        def has_error(mutation):
-            branch = mutation.branch().encode()
-            start = sources[mutation.file].encode().index(branch)
-            return any(Path(span["file_name"]) == mutation.file and 0 <= span["byte_start"] - start < len(branch) for span in spans)
-
-        if not any(map(has_error, shared)):
+        compiling = [mutation for mutation in shared if not mutation.has_error(sources[mutation.file], spans)]
+        if compiling == shared:
             sys.exit("".join(error["rendered"] for error in errors))
-        shared = [mutation for mutation in shared if not has_error(mutation)]
+        shared = compiling
 
 
 def build_alone(mutation):
@@ -250,7 +252,8 @@ def report(line):
     print(line + "\n", end="", flush=True)
 
 
-def is_caught(mutation):
+def catch(mutation):
+    """Returns the line with the finding, or None if the mutation survives."""
     began = time.monotonic()
     process = mutation.start()
     found, earlier = watch(process, mutation.finding)
@@ -260,12 +263,12 @@ def is_caught(mutation):
         report(f"caught  {mutation.name} ({took}): {found[:200]}")
     else:
         report(f"FAILED  {mutation.name}: survives ({took}, exit code {process.returncode})\n{''.join(earlier[-10:])}")
-    return bool(found)
+    return found
 
 
-def fails_unmutated(mutations):
-    """A test that always fails would catch every mutation."""
-    process = start_tests(0, {test for mutation in mutations for test in mutation.tests()})
+def fails_unmutated(findings):
+    """A test that always fails would catch every mutation, so those that have caught one must pass without any."""
+    process = start_tests(0, {finding.split()[1] for finding in findings})
     found, earlier = watch(process, TestedMutation.finding)
 
     if process.returncode or found:
@@ -284,12 +287,12 @@ def run(kind, mutations, pool):
     if has_control:
         require_tests(mutations)
 
-    runs = [pool.submit(is_caught, mutation) for mutation in shared]
+    runs = [pool.submit(catch, mutation) for mutation in shared]
     alone = [mutation for mutation in mutations if mutation not in shared]
-    runs += [pool.submit(is_caught, mutation) for mutation in alone if build_alone(mutation)]
+    runs += [pool.submit(catch, mutation) for mutation in alone if build_alone(mutation)]
 
-    caught = sum(it.result() for it in runs)
-    return caught, has_control and fails_unmutated(mutations)
+    findings = [it.result() for it in runs if it.result()]
+    return len(findings), bool(has_control and findings and fails_unmutated(findings))
 
 
 def main():
@@ -300,8 +303,9 @@ def main():
     if not mutations:
         sys.exit("no mutation matches")
 
-    # Many builds may follow each other.
-    os.environ["CARGO_INCREMENTAL"] = "1"
+    # Several builds will follow each other.
+    if not all(mutation.can_share_build() for mutation in mutations):
+        os.environ["CARGO_INCREMENTAL"] = "1"
 
     shutil.rmtree(MUTANTS, ignore_errors=True)
     with open("src/lib.rs", "a") as lib:
