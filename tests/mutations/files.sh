@@ -13,7 +13,8 @@ mutation "the journal is removed before the new snapshot is safe" disk/saver/wri
 mutation "a failed append forgets its entries" disk/saver/own_files.rs 'host.abort_flush(save.cursor);' '' journal::a_failed_save_keeps_the
 mutation "the version vector is read after the records" disk/saver/own_files.rs \
     'save.add_seen(self);' \
-    'host.with_store(&mut |store, _| save.seen = store.vector_including_self()); save.add_seen(self);' journal::power_cuts::the_journal_vouches_for_no
+    'host.with_store(&mut |store, _| save.seen = store.vector_including_self()); save.add_seen(self);' \
+    journal::power_cuts::the_journal_vouches_for_no
 mutation "a snapshot walks on through a rebuilt table" disk/snapshot.rs '(&self.cursor) {' '(&self.cursor) && false {' snapshot::
 
 # Damage.

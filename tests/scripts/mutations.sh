@@ -2,13 +2,15 @@
 # Mutation tests: breaks one safety rule of the core at a time, in a copy of the project, and demands that a test notices.
 #
 #   tests/scripts/mutations.sh [PATTERN]      all mutations, or those whose name matches the regular expression
+#   tests/scripts/mutations.sh ci             all, and leaves it to the step `rust` to show that the tests pass without any
 #   tests/scripts/mutations.sh --check        none, but checks that each rule to break is still there
 #
 # Needs Rust and python3. The last line is the verdict, "mutations: N passed, N failed": a mutation passes if a test catches it.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
-pattern=${1:-.}
+pattern=${1:-.} options=()
+[ "$pattern" != ci ] || pattern=. options=(--no-control)
 # shellcheck source=tests/scripts/lib/mutant.sh
 source tests/scripts/lib/mutant.sh
 
@@ -29,4 +31,4 @@ cd "$copy" || exit 1
 for rule in "${rules[@]}"; do
     eval "set -- $rule"
     printf '%s\0' "${@:1:4}" "${*:5}"
-done | python3 tests/scripts/lib/mutate.py
+done | python3 tests/scripts/lib/mutate.py "${options[@]}"

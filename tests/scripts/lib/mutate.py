@@ -1,6 +1,6 @@
 """Breaks rules in the current directory, which is a copy of the project, and demands that each break is noticed.
 
-Usage: mutate.py                      for mutations.sh: a test of the core must fail
+Usage: mutate.py [--no-control]       for mutations.sh: a test of the core must fail
        mutate.py --planted PROJECT    for planted.sh: a suite of that project must print a finding about the program
 
 Standard input has the fields of each rule, each followed by a zero byte: NAME, FILE, OLD, NEW, and then the filters of
@@ -278,13 +278,13 @@ def fails_unmutated(findings):
 
 def run(kind, mutations, pool):
     """Returns how many mutations were caught, and whether a test fails without any."""
-    has_control = kind is TestedMutation
-    needs_shared_build = has_control or any(mutation.can_share_build() for mutation in mutations)
+    is_tested = kind is TestedMutation
+    needs_shared_build = is_tested or any(mutation.can_share_build() for mutation in mutations)
 
     shared, binaries = build_shared(mutations) if needs_shared_build else ([], {})
     install(binaries, [0, *(mutation.number for mutation in shared)])
     report(f"{len(shared)} of {len(mutations)} mutations share one build")
-    if has_control:
+    if is_tested:
         require_tests(mutations)
 
     runs = [pool.submit(catch, mutation) for mutation in shared]
@@ -292,7 +292,10 @@ def run(kind, mutations, pool):
     runs += [pool.submit(catch, mutation) for mutation in alone if build_alone(mutation)]
 
     findings = [it.result() for it in runs if it.result()]
-    return len(findings), bool(has_control and findings and fails_unmutated(findings))
+
+    # The control takes longer than all mutations, since its tests run to their end.
+    has_control = is_tested and len(findings) > 0 and "--no-control" not in sys.argv
+    return len(findings), has_control and fails_unmutated(findings)
 
 
 def main():
