@@ -5,7 +5,7 @@ use crate::api::decoding::{decode_field, is_encoded_field, split_at_first, split
 use crate::api::keys::Keys;
 use crate::api::preconditions::Preconditions;
 use crate::api::response::Response;
-use crate::core::duration::parse_duration;
+use crate::core::duration::{parse_duration, unit_advice};
 use crate::core::wire::MAX_KEY_BYTES;
 use httparse::Header;
 use std::borrow::Cow;
@@ -273,9 +273,10 @@ impl<'a> Parameters<'a> {
         match parse_duration(&text).map(|duration| u64::try_from(duration.as_millis())) {
             Some(Ok(ms)) if allowed_ms.contains(&ms) => Ok(Some(ms)),
             _ => Err(invalid(format_args!(
-                "{name} is a duration from {} ms to {} s, such as 250ms or 30s",
+                "{name} is a duration from {} ms to {} s, such as 250ms or 30s{}",
                 allowed_ms.start(),
-                allowed_ms.end() / 1000
+                allowed_ms.end() / 1000,
+                unit_advice(&text)
             ))),
         }
     }

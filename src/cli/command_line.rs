@@ -12,7 +12,7 @@ use super::options::{DURATION, OPTIONS, PREFIX_COMMANDS, find_option};
 use super::output::note;
 use crate::api::decoding::decode_path;
 use crate::config::{Config, SETTINGS, flag};
-use crate::core::duration::parse_duration;
+use crate::core::duration::{has_capital_m, parse_duration, unit_advice};
 use crate::sys::logger::{self, LogFormat};
 use lexopt::Parser;
 use lexopt::prelude::*;
@@ -89,7 +89,10 @@ impl CommandLine {
             Some(duration) => Ok(Some(duration)),
             // Waiting for a value needs no limit.
             None if text.is_empty() && matches!(self.command(), "get" | "watch") => Ok(None),
-            None => Err(usage(format!("--{name} is invalid: expected a duration, such as 30s"))),
+            None => Err(usage(format!(
+                "--{name} is invalid: expected a duration, such as 30s{}",
+                unit_advice(text)
+            ))),
         }
     }
 
@@ -304,8 +307,10 @@ fn take_optional_duration(
 
     // If there is a key already, a bare number is probably a duration whose unit was forgotten.
     let has_key = line.words.len() > 1;
-    let is_meant_as_duration =
-        |word: &str| parse_duration(word).is_some() || (has_key && word.parse::<u64>().is_ok());
+    let is_meant_as_duration = |word: &str| {
+        let lacks_unit = has_key && word.parse::<u64>().is_ok();
+        parse_duration(word).is_some() || has_capital_m(word) || lacks_unit
+    };
     Ok(take_word_if(parser, &is_meant_as_duration))
 }
 

@@ -9,7 +9,7 @@ mod warnings;
 pub use parsed::{Config, MAX_HTTP_THREADS};
 pub use settings::{SETTINGS, flag};
 pub use text::{ConfigError, Host, KeyMode, parse_dns_name};
-pub use warnings::{months_warning, warnings};
+pub use warnings::warnings;
 
 /// The version of this program.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -14,7 +14,7 @@ use std::time::Duration;
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(10);
 const SECOND: Duration = Duration::from_secs(1);
 const HOUR: Duration = Duration::from_secs(3600);
-pub const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// The time between rounds with `SYNC_INTERVAL=auto`, while the map is not idle.
 const AUTO_SYNC_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Parses the text of one setting into a value, or into an error that shows a valid example.
 
 use super::settings::{Lookup, setting_named};
-use crate::core::duration::parse_duration;
+use crate::core::duration::{parse_duration, unit_advice};
 use crate::core::wire::{MAX_CLUSTER_BYTES, is_cluster_name};
 use crate::sys::logger::LogFormat;
 use std::net::{IpAddr, SocketAddr};
@@ -211,7 +211,9 @@ impl SettingText {
 
         let min = humantime::format_duration(min);
         let max = humantime::format_duration(max);
-        self.or_invalid(duration, &format!("a duration from {min} to {max}, such as {example}"))
+        let advice = unit_advice(&self.value);
+        let expected = format!("a duration from {min} to {max}, such as {example}{advice}");
+        self.or_invalid(duration, &expected)
     }
 
     /// The comma-separated items, or `None` if any of them is invalid.

@@ -1,9 +1,7 @@
 //! Warnings about probable mistakes that do not stop the sidecar, such as a misspelt variable.
 
-use super::parsed::DAY;
 use super::settings::{Lookup, SETTINGS, is_service_link};
 use super::text::SettingText;
-use crate::core::duration::parse_duration;
 
 /// One typo is recognized in a name of up to this length, and two in a longer name. In a short
 /// name, two edits make a different word: `MY_NODE_NAME` is not `MY_POD_NAME`.
@@ -20,11 +18,6 @@ pub fn warnings(lookup: Lookup<'_>) -> Vec<String> {
         warnings.extend(variable_warning(&variable.to_string_lossy(), &value.to_string_lossy()));
     }
 
-    // No other setting has a range that allows months.
-    if let Some(ttl) = lookup("TOMBSTONE_TTL") {
-        warnings.extend(months_warning("TOMBSTONE_TTL", &ttl));
-    }
-
     // `kubectl set env` leaves a variable behind that no later `kubectl apply` removes or shows.
     let is_set = |name| SettingText::new(name, lookup).is_set;
     if is_set("READY_TIMEOUT") && is_set("READY_DNS_NAME") {
@@ -36,16 +29,6 @@ pub fn warnings(lookup: Lookup<'_>) -> Vec<String> {
         );
     }
     warnings
-}
-
-/// Warns about a duration such as `5M`, which was probably meant as minutes.
-pub fn months_warning(name: &str, text: &str) -> Option<String> {
-    if !text.contains('M') {
-        return None;
-    }
-
-    let days = parse_duration(text)?.as_secs() / DAY.as_secs();
-    Some(format!("{name} {text} is {days} days: M means months, m means minutes"))
 }
 
 /// Warns about an environment variable that is ignored although it looks like a setting.

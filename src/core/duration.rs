@@ -10,6 +10,21 @@ const MAX_DIGITS: usize = 11;
 
 /// Parses `250ms`, `30s` or `1h30m`.
 pub fn parse_duration(text: &str) -> Option<Duration> {
+    if has_capital_m(text) { None } else { parse_with_any_unit(text) }
+}
+
+/// Whether this is a duration with the unit `M`. That is refused, because `humantime` takes it for
+/// months, while people mean minutes.
+pub fn has_capital_m(text: &str) -> bool {
+    text.contains('M') && parse_with_any_unit(text).is_some()
+}
+
+/// What to append to the error for an invalid duration. It is empty unless a unit is the mistake.
+pub fn unit_advice(text: &str) -> &'static str {
+    if has_capital_m(text) { "; instead of M, write m for minutes or d for days" } else { "" }
+}
+
+fn parse_with_any_unit(text: &str) -> Option<Duration> {
     // Overlong input can make `humantime` panic (chronotope/humantime#66).
     let mut numbers = text.split(|c: char| !c.is_ascii_digit());
     if text.len() > MAX_TEXT_BYTES || numbers.any(|number| number.len() > MAX_DIGITS) {
@@ -40,6 +55,18 @@ mod tests {
             (Duration::from_nanos(100_000_000_001), "100.000000001"),
         ] {
             assert_eq!(format_seconds(time), wanted);
+        }
+    }
+
+    #[test]
+    fn a_capital_m_is_refused_wherever_it_stands() {
+        for text in ["5M", "0M", "5 M", "1.5M", "1h 5M", "1h5M", "1M2d"] {
+            assert_eq!(parse_duration(text), None, "{text}");
+            assert!(!unit_advice(text).is_empty(), "{text}");
+        }
+
+        for text in ["5m", "5ms", "2months", "M", "Monday", "5MB"] {
+            assert_eq!(unit_advice(text), "", "{text}");
         }
     }
 

@@ -1,7 +1,7 @@
 //! Commands as people type them, and as scripts and pipelines run them.
 
 use super::{
-    Scratch, assert_fails, assert_notes, run_client, spawn, stderr, stdout, stdout_of, ttl_secs,
+    Scratch, assert_fails, assert_notes, line_with, run_client, spawn, stderr, stdout, stdout_of,
 };
 use crate::support::{Cluster, Node, eventually, run, same, wait_until};
 use std::io::{BufRead, BufReader};
@@ -47,17 +47,28 @@ fn a_misplaced_value_is_never_echoed() {
 }
 
 #[test]
-fn a_capital_m_means_months_with_a_warning() {
-    let node = Node::alone(&[("TOMBSTONE_TTL", "2M")]);
-    node.wait_for_log("TOMBSTONE_TTL 2M is 60 days: M means months");
+fn a_capital_m_is_refused_in_every_duration() {
+    const ADVICE: &str = "m for minutes or d for days";
+    let node = Node::alone(&[]);
 
-    let output = run_client(&node, &["put", "k", "v", "--ttl", "5M"], b"");
-    assert_notes(&output, &["152 days", "months"]);
-    let days = ttl_secs(&node, "k").map(|secs| secs / (24 * 60 * 60));
-    assert_eq!(days, Some(152));
+    for duration in ["5M", "1h 5M"] {
+        assert_fails(&run(&["sizing"], &[("TOMBSTONE_TTL", duration)]), 2, &[ADVICE]);
 
-    // A small m means minutes, and gets no warning.
-    stdout_of(&node, &["put", "k", "v", "--ttl", "5m"]);
+        for command in [&["put", "k", "v", "--ttl"][..], &["get", "k", "--wait"]] {
+            let output = run_client(&node, &[command, &[duration]].concat(), b"");
+            assert_fails(&output, 2, &[ADVICE]);
+        }
+
+        let record = line_with("k", "v", &format!(",\"ttl\":\"{duration}\""));
+        for command in ["import", "restore"] {
+            assert_fails(&run_client(&node, &[command], record.as_bytes()), 2, &["line 1", ADVICE]);
+        }
+
+        let put = node.client().put(&format!("/map/k?ttl={}", duration.replace(' ', "+")), b"v");
+        assert_eq!(put.status, 422);
+        assert!(String::from_utf8_lossy(&put.body).contains(ADVICE), "{put:?}");
+    }
+    assert_eq!(node.get("k"), None);
 }
 
 #[test]
