@@ -72,7 +72,7 @@ enum Stop {
 }
 
 impl FeedSender {
-    /// Begins a feed, or returns the response that refuses it.
+    /// Begins a feed, or returns the whole response if there is to be none.
     pub fn begin(
         node: &Arc<Node>,
         connection: &mut HttpConnection,
@@ -80,9 +80,10 @@ impl FeedSender {
         operation_bytes: usize,
     ) -> Result<Box<Self>, Response> {
         connection.forbid_body("a feed")?;
+
+        // `EventSource` reconnects after a feed has ended, but gives up for good after an error.
         if node.store().is_draining() {
-            let reason = "draining: try again once the next process is ready";
-            return Err(Response::problem(503, reason));
+            return Err(Response::empty_feed());
         }
 
         let Some(permit) = node.memory.admit_feed(operation_bytes) else {

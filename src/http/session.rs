@@ -193,7 +193,7 @@ impl HttpSession {
         let node = &server.node;
         match handler::begin_feed(node, &mut self.connection, request) {
             Some(Ok(feed)) => return NextState::Continue(RequestState::SendingFeed(feed)),
-            Some(Err(ref mut refusal)) => return self.respond(node, request, refusal),
+            Some(Err(ref mut response)) => return self.respond(node, request, response),
             None => {}
         }
 

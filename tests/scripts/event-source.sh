@@ -5,7 +5,9 @@
 # shellcheck source=tests/scripts/lib/nodes.sh
 source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" event-source "${1:?usage: tests/scripts/event-source.sh BINARY}"
 
-start_nodes 1 2 3
+drain_timeout=1h start 1
+start_nodes 2 3
+eventually "node 1 turns ready" answers 1 /readyz 200
 same "$(put_text 1 web%2Fa 1)" 201 "a key from before"
 
 seen=$scratch/seen
@@ -40,5 +42,18 @@ shows errors 1
 check $? "the page saw one lost connection"
 shows foreign '"refused"'
 check $? "the sidecar's own address is another origin, and the browser gets no feed from it"
+
+# The last pod with the map keeps draining, and the browser reconnects meanwhile.
+stop 2 KILL
+stop 3 KILL
+same "$(put_text 1 web%2Fe 5)" 201 "only this pod has a key"
+kill -TERM "${pid[1]}"
+eventually "the feed ends, and so does the next one" shows 'errors > 2' true
+answers 1 /readyz 503
+check $? "the sidecar is still stopping"
+stop 1 KILL
+start_nodes 1
+same "$(put_text 1 web%2Ff 6)" 201 "its successor takes a key"
+eventually "the browser has not given up" shows map '{"web/f":"6"}'
 [ $failed -eq 0 ] || sed 's/^/# browser: /' <(grep -v dbus "$scratch/browser") "$scratch/application" "$seen"
 finish

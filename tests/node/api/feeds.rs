@@ -404,7 +404,7 @@ fn a_client_that_does_not_read_is_cut_off_and_holds_up_nobody() {
 }
 
 #[test]
-fn a_drain_ends_feeds_cleanly() {
+fn a_drain_ends_feeds_cleanly_and_new_ones_at_once() {
     // The pod keeps draining, since no other pod takes its key.
     let addresses = Cluster::addresses(2);
     let own_ip = addresses.list_of(&[0]);
@@ -420,6 +420,12 @@ fn a_drain_ends_feeds_cleanly() {
     assert_eq!(feed.try_next(), None);
     assert!(feed.has_ended);
     assert_eq!(node.read("k"), "v", "the process still runs");
+
+    let last_id = feed.last_id.as_deref().expect("the feed was synced");
+    let headers = [("Accept", "text/event-stream"), ("Last-Event-ID", last_id)];
+    let again = node.client().request("GET", "/map?prefix=", &headers, &[]);
+    assert_eq!((again.status, &again.body[..]), (200, &b""[..]));
+    assert_eq!(again.header("Content-Type"), Some("text/event-stream; charset=utf-8"));
 }
 
 #[test]
