@@ -26,6 +26,9 @@ const FIXED_SETTINGS: [(&str, &str); 9] = [
     ("GOSSIP_KEY_MODE", ""),
 ];
 
+/// The `MAX_STORE_BYTES` of the manifests. What fits into `dev` then fits into a pod.
+const INSTALL_STORE_SIZE: &str = "4MiB";
+
 /// Adds to the configuration what no setting can say.
 pub fn complete(line: &CommandLine, config: &mut Config) -> CommandResult {
     config.is_solitary = true;
@@ -57,6 +60,7 @@ pub fn setting(line: &CommandLine, name: &str) -> Option<String> {
         "CLIENT_PORT" => DEV_PORT,
         "CLIENT_BIND" if dev_host().is_some() => "::,0.0.0.0",
         "CLIENT_INSECURE" if dev_host().is_some() => "true",
+        "MAX_STORE_BYTES" if has_size_of_install(line) => INSTALL_STORE_SIZE,
         _ => return line.setting(name),
     };
 
@@ -64,6 +68,13 @@ pub fn setting(line: &CommandLine, name: &str) -> Option<String> {
         |text: &str| !text.is_empty() && (name != "CLIENT_PORT" || is_own_port(line, text));
     let given = line.setting(name);
     Some(given.as_deref().filter(|text| counts(text)).unwrap_or(default).to_owned())
+}
+
+/// With a snapshot the sidecar's own default holds, since a stored map that no longer fits would
+/// be set aside.
+fn has_size_of_install(line: &CommandLine) -> bool {
+    let is_given = |name| line.setting(name).is_some_and(|text| !text.is_empty());
+    !is_given("MAX_STORE_BYTES") && !is_given("SNAPSHOT_FILE")
 }
 
 fn wants_free_port(line: &CommandLine) -> bool {
@@ -95,6 +106,14 @@ pub fn announce(line: &CommandLine, config: &Config) {
     };
     text += &export_line(&destination);
     text.push('\n');
+
+    // A comment, since it may be pasted into a shell with the line before it.
+    if has_size_of_install(line) {
+        text += &format!(
+            "# The map holds {INSTALL_STORE_SIZE}, as in a pod. For more, set MAX_STORE_BYTES, or \
+             add --max-store-bytes 64MiB.\n"
+        );
+    }
 
     // The sidecar serves even if nobody reads its output.
     let _ = print(text.as_bytes());

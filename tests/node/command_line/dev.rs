@@ -4,7 +4,7 @@ use super::running::Running;
 use super::{Scratch, assert_fails, run_after_pasting, stderr, stdout};
 use crate::support::{Client, binary, eventually, fresh_ips, run, same, wait_until};
 use std::fs;
-use std::io::{BufRead, BufReader, ErrorKind};
+use std::io::ErrorKind;
 use std::net::{Ipv6Addr, SocketAddr, TcpListener};
 
 const FREE_PORT: (&str, &str) = ("CLIENT_PORT", "0");
@@ -109,6 +109,37 @@ fn defaults_tokens_and_a_socket_apply() {
 }
 
 #[test]
+fn its_map_has_the_size_of_the_install_and_it_says_how_to_raise_that() {
+    let manifest = include_str!("../../../deploy/internal/install/sidecar.yaml");
+    let (_, variable) = manifest.split_once("name: MAX_STORE_BYTES").unwrap();
+    let size = variable.split_whitespace().nth(1).unwrap();
+    let of_install = Dev::start(&[FREE_PORT, ("MAX_STORE_BYTES", size)]).max_store_bytes();
+
+    let mut dev = Dev::start(&[FREE_PORT, ("MAX_STORE_BYTES", "")]);
+    assert_eq!(dev.max_store_bytes(), of_install);
+    assert!(dev.read_line().contains("--max-store-bytes"));
+
+    let container = [FREE_PORT, ("GOSSIP_SIDECAR_DEV_HOST", "a"), ("CLIENT_BIND", "127.0.0.1")];
+    assert_eq!(Dev::start_with(&[], &container).max_store_bytes(), of_install);
+}
+
+#[test]
+fn a_snapshot_or_a_setting_gives_its_map_another_size() {
+    let scratch = Scratch::new();
+    let file = format!("{}/map", scratch.path);
+    let snapshot = ("SNAPSHOT_FILE", file.as_str());
+
+    for (settings, mebibytes) in [
+        (&[snapshot][..], 64),
+        (&[snapshot, ("MAX_STORE_BYTES", "8MiB")], 8),
+        (&[("MAX_STORE_BYTES", "64MiB")], 64),
+    ] {
+        let dev = Dev::start(&[settings, &[FREE_PORT]].concat());
+        assert_eq!(dev.max_store_bytes(), mebibytes << 20, "{settings:?}");
+    }
+}
+
+#[test]
 fn it_makes_its_last_save() {
     let scratch = Scratch::new();
     let file = format!("{}/map", scratch.path);
@@ -177,15 +208,24 @@ impl Dev {
 
     /// Returns once the sidecar has printed its two lines.
     fn start_with(arguments: &[&str], settings: &[(&str, &str)]) -> Self {
-        let mut running = Running::spawn(binary().args(arguments).envs(settings.iter().copied()));
+        let running = Running::spawn(binary().args(arguments).envs(settings.iter().copied()));
 
-        let mut printed = String::new();
-        let mut output = BufReader::new(running.process.stdout().expect("it is piped"));
-        for _ in 0..2 {
-            let has_ended = output.read_line(&mut printed).unwrap() == 0;
-            assert!(!has_ended, "dev has ended");
+        let mut dev = Self { running, printed: String::new() };
+        dev.printed = dev.read_line() + &dev.read_line();
+        dev
+    }
+
+    fn read_line(&mut self) -> String {
+        let mut line = Vec::new();
+        while !line.ends_with(b"\n") {
+            line.extend(self.running.read(1));
         }
-        Self { running, printed }
+        String::from_utf8(line).unwrap()
+    }
+
+    fn max_store_bytes(&self) -> u64 {
+        let stats = self.run("gossip-sidecar stats");
+        stats.lines().find_map(|line| line.strip_prefix("maxStoreBytes=")).unwrap().parse().unwrap()
     }
 
     fn url(&self) -> &str {
