@@ -195,7 +195,7 @@ fn too_large_alone(key: &str, bytes: usize, limits: SizeLimits, position: Positi
     let mut encoded_key = String::new();
     percent_encode_readably(&mut encoded_key, key);
 
-    // The command line, also that of released versions, reads `after=KEY` up to a comma or space.
+    // The command line reads `after=KEY` up to a comma or space.
     let reason = format!(
         "the next key alone would take {bytes} bytes; the limit is {max_bytes}: read it at \
          /map/{encoded_key}, and go on with after={encoded_key}, or, if you are polling, with the \

@@ -372,10 +372,6 @@ fn describe(error: lexopt::Error, line: &CommandLine) -> String {
 }
 
 fn advice_for(unknown_option: &str, line: &CommandLine) -> String {
-    if unknown_option == "--retry" {
-        return "leave it out: mirror retries a failed --exec by itself".into();
-    }
-
     let meant = options_meant_by(unknown_option.trim_start_matches('-'));
     if meant.is_empty() {
         return pointer_to_help(line);

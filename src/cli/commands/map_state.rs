@@ -5,7 +5,7 @@ use crate::api::problems::{
     NO_DEFAULTS_HEADER, TOMBSTONE_TTL_HEADER,
 };
 use crate::cli::client::ApiClient;
-use crate::cli::error::CommandResult;
+use crate::cli::error::{CommandResult, failed};
 use crate::core::duration::parse_duration;
 use crate::core::store::{Lineage, Timestamp};
 use crate::sys::clock;
@@ -22,8 +22,7 @@ pub struct MapState {
     /// How long ago the map began: when the group was installed, or after its last loss.
     pub age: Duration,
     pub tombstone_ttl: Duration,
-    /// `None` if the sidecar is of a release that does not say.
-    pub free_bytes: Option<u64>,
+    pub free_bytes: u64,
     /// The room if no key has a TTL. Such keys have a reserve that sessions cannot fill.
     pub free_lasting_bytes: u64,
 }
@@ -33,8 +32,9 @@ impl MapState {
         let response = client.get("/problems")?.require_success()?;
         let number = |name| response.header(name).and_then(|text| text.parse::<u64>().ok());
 
-        let cluster_time = number(CLUSTER_TIME_HEADER).map(Timestamp::from_unix_ms);
-        let clock = cluster_time.map_or_else(ExpiryClock::of_this_machine, ExpiryClock::showing);
+        let cluster_time = number(CLUSTER_TIME_HEADER)
+            .ok_or_else(|| failed(format!("/problems lacks the header {CLUSTER_TIME_HEADER}")))?;
+        let clock = ExpiryClock::showing(Timestamp::from_unix_ms(cluster_time));
         let lineage = response.header(LINEAGE_HEADER).and_then(Lineage::parse).unwrap_or_default();
         let tombstone_ttl = response.header(TOMBSTONE_TTL_HEADER).and_then(parse_duration);
 
@@ -44,7 +44,7 @@ impl MapState {
             clock,
             age: Duration::from_millis(clock.now().ms_apart_from(lineage.began_at())),
             tombstone_ttl: tombstone_ttl.unwrap_or_default(),
-            free_bytes: number(FREE_BYTES_HEADER),
+            free_bytes: number(FREE_BYTES_HEADER).unwrap_or_default(),
             free_lasting_bytes: number(FREE_LASTING_BYTES_HEADER).unwrap_or_default(),
         })
     }

@@ -36,14 +36,6 @@ fn a_failed_command_is_repeated_also_while_the_sidecar_is_away() {
 }
 
 #[test]
-fn whoever_asks_for_retries_is_told_that_they_need_no_option() {
-    let folder = Scratch::new();
-    let arguments = ["mirror", PREFIX, &folder.path, "--exec", "true", "--retry"];
-    let output = run_client(&Node::alone(&[]), &arguments, b"");
-    assert_fails(&output, 2, &["--retry", "leave it out", "retries a failed --exec"]);
-}
-
-#[test]
 #[ignore = "waits for the default time limit of a minute"]
 fn a_command_that_hangs_is_ended_and_repeated_without_any_option() {
     let node = Node::alone(&[]);
