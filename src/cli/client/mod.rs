@@ -216,6 +216,11 @@ pub fn map_target<'a>(keys: impl IntoIterator<Item = &'a str>) -> String {
     keys.into_iter().fold("/map".to_owned(), |target, key| with_parameter(&target, "k", key))
 }
 
+/// Like [`map_target`], for one JSON object with the value and the metadata of each key.
+pub fn json_target(keys: &[&str]) -> String {
+    map_target(keys.iter().copied()) + "&meta=true"
+}
+
 /// The target with one more parameter, whose value is percent-encoded here.
 pub fn with_parameter(target: &str, name: &str, value: &str) -> String {
     let separator = if target.contains('?') { '&' } else { '?' };

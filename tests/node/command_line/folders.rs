@@ -1,7 +1,7 @@
 //! `du`, and `ls --separator`.
 
-use super::{Scratch, assert_fails, run_client, stdout_of};
-use crate::support::{Node, Proxy, fresh_ips, run};
+use super::{Scratch, assert_fails, run_client, stderr, stdout_of};
+use crate::support::{Cluster, Node, Proxy, fresh_ips, run};
 use gossip_sidecar::internals::core::store::{ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES};
 use serde_json::{Value, json};
 
@@ -63,15 +63,19 @@ fn the_total_and_the_tombstones_are_what_the_store_counts() {
 }
 
 #[test]
-fn du_and_a_dry_run_download_no_values() {
+fn commands_download_no_values_that_they_do_not_print() {
     let node = Node::alone(&[]);
     node.write("a/large", "precious".repeat(1000));
+    node.write("a", "before the folder");
+    node.write("b", "behind it");
     let proxy = Proxy::to(node.http, fresh_ips(1)[0]);
 
     for command in [
         &["du", "a/"][..],
         &["del", "--dry-run", "--prefix", "a/"],
         &["del", "--dry-run", "a/large"],
+        &["ls", "--separator", "/", "--values"],
+        &["ls", "--separator", "/", "--json"],
     ] {
         let output = run(&[command, &["--server", &proxy.address.to_string()]].concat(), &[]);
         assert!(output.status.success(), "{output:?}");
@@ -126,4 +130,28 @@ fn ls_goes_on_behind_a_page_that_ends_with_a_folder() {
 
     let folders: String = (0..1500).map(|number| format!("{number:04}/\n")).collect();
     assert_eq!(stdout_of(&node, &["ls", "--separator", "/"]), folders);
+    assert_eq!(stdout_of(&node, &["ls", "--separator", "/", "--values"]), folders);
+}
+
+#[test]
+fn a_level_has_the_lines_of_a_whole_list_however_long_its_keys_and_values_are() {
+    let node = Node::alone(&[("MAX_VALUE_BYTES", "64KiB")]);
+    for number in 0..100 {
+        node.write(&format!("{number:é>400}"), vec![0xff; 4096]);
+    }
+    node.write("", "of the empty key");
+    node.write("quotes \"\n", vec![b'"'; 64 * 1024]);
+
+    for format in ["--values", "--json"] {
+        let level = run_client(&node, &["ls", format, "--separator", "/"], b"");
+        assert!(level.status.success(), "{}", stderr(&level));
+        assert!(level.stdout == run_client(&node, &["ls", format], b"").stdout, "{format}");
+    }
+}
+
+#[test]
+fn a_starting_sidecar_gives_no_partial_level_of_values() {
+    let node = Cluster::addresses(2).start(0, &[("READY_TIMEOUT", "1h")]);
+    node.write("a/1", "v");
+    assert_fails(&run_client(&node, &["ls", "--values", "--separator", "/"], b""), 1, &["503"]);
 }
