@@ -120,7 +120,7 @@ fn a_folder_in_the_place_of_a_key_and_half_a_flag_name_get_their_cure() {
     let node = Node::alone(&[]);
     node.write("flags/shop", "on");
 
-    for arguments in [["get", "flags/"], ["del", "flags/*"]] {
+    for arguments in [["get", "flags/"], ["del", "flags/"]] {
         let output = run_client(&node, &arguments, b"");
         assert_eq!(output.status.code(), Some(1));
         assert!(stderr(&output).contains(r#"use --prefix "flags/""#), "{output:?}");

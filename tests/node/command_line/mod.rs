@@ -15,6 +15,7 @@ mod values;
 mod habits;
 mod analogies;
 mod mistakes;
+mod wildcards;
 mod folders;
 mod reconnecting;
 mod mirror;

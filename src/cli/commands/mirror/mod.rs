@@ -32,6 +32,7 @@ use self::visible::Layout;
 use super::follow::{LongPoller, RetryPolicy};
 use super::follow_prefix::{FollowerState, PrefixFollower};
 use super::scan::read_key;
+use super::wildcards::{Selection, warn_of_patterns};
 use crate::cli::client::ApiClient;
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandResult, failed, usage};
@@ -79,7 +80,10 @@ pub fn run(client: &ApiClient<'_>, prefix: &str, path: &Path) -> CommandResult {
 
         let mut mirror =
             Mirror { poller: &poller, follower, files, sources_file, hooks: &mut hooks, settle };
-        mirror.start()?;
+        let started = mirror.start();
+        // No earlier, since the mirror may have had to wait for its sidecar.
+        warn_of_patterns(client, Selection::Prefix(prefix));
+        started?;
         if is_once {
             return Ok(());
         }
