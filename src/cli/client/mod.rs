@@ -2,12 +2,14 @@
 
 mod server_address;
 mod http;
+mod sorting;
 
 pub use self::http::ClientResponse;
 pub(super) use server_address::LOCALHOST;
 
 use self::http::{ClientRequest, Header, SHORT_TIMEOUT};
 use self::server_address::ServerAddress;
+use self::sorting::SortProgress;
 use crate::api::response::FORM;
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::{CommandResult, failed, usage};
@@ -142,12 +144,12 @@ impl<'a> ApiClient<'a> {
     /// Sends a request with `Host`, `User-Agent` and `Authorization` added.
     fn send_once(&self, request: ClientRequest<'_>) -> CommandResult<ClientResponse> {
         let host = self.server.host();
-        let authorization = self.authorization.borrow();
+        let authorization = self.authorization.borrow().clone();
         // The log of changes then tells an import from a single write.
         let agent = format!("gossip-sidecar/{VERSION} ({})", self.command_line.command());
         let mut headers = vec![("Host", host.as_str()), ("User-Agent", &agent)];
         headers.extend(request.headers);
-        if let Some(authorization) = &*authorization {
+        if let Some(authorization) = &authorization {
             headers.push(("Authorization", authorization));
         }
         let request = ClientRequest { headers: &headers, ..request };
@@ -155,12 +157,21 @@ impl<'a> ApiClient<'a> {
         let no_response = |why| failed(self.server.describe_failure(&why));
         let timeout = if is_probe(self.command_line) { SHORT_TIMEOUT } else { TIMEOUT };
         let socket = self.reuse_or_connect().map_err(no_response)?;
-        let response = request.send(&socket, timeout).map_err(no_response)?;
+
+        let mut progress = SortProgress::default();
+        let is_sorting =
+            &mut || request.needs_sorted_keys() && progress.goes_on(self.entries_visited());
+        let response = request.send(&socket, timeout, is_sorting).map_err(no_response)?;
 
         if response.header("Connection") != Some("close") {
             self.idle.set(Some(IdleConnection { socket, since: Instant::now() }));
         }
         Ok(response)
+    }
+
+    /// Asks over another connection, if a request is under way. `None` if the sidecar does not say.
+    fn entries_visited(&self) -> Option<u64> {
+        self.get("/stats").ok()?.stat("nEntriesVisited")?.parse().ok()
     }
 
     fn reuse_or_connect(&self) -> io::Result<Socket> {
@@ -183,7 +194,7 @@ pub fn request(
 
     let host = server.to_string();
     let headers = &[("Host", host.as_str()), ("Connection", "close")];
-    ClientRequest { method, target, headers, body }.send(&socket, SHORT_TIMEOUT)
+    ClientRequest { method, target, headers, body }.send(&socket, SHORT_TIMEOUT, &mut || false)
 }
 
 /// Whether the command only asks how the sidecar is doing.

@@ -1,12 +1,13 @@
 //! The built-in client: `put`, `get` and `health`.
 
-use super::{assert_fails, run_client, stderr, stdout};
-use crate::support::{Cluster, Node, binary, run, run_with_input};
+use super::{assert_fails, respond, run_client, stderr, stdout};
+use crate::support::{Cluster, Node, binary, fresh_address, run, run_with_input, wait_until};
 use gossip_sidecar::internals::cli::request;
 use std::fs::OpenOptions;
+use std::net::TcpListener;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::process::Stdio;
+use std::process::{Output, Stdio};
 
 #[test]
 fn put_get_and_health_round_trip() {
@@ -176,6 +177,46 @@ fn only_probes_give_up_soon_on_a_slow_sidecar() {
     node.signal("CONT");
     let got = get.wait_with_output().expect("it is our child");
     assert_eq!((stdout(&got), stderr(&got)), ("value".into(), String::new()));
+}
+
+/// Runs a command against a server that holds the request back, and tells each of these counts of
+/// visited entries when it is asked. If the count has grown to the end, it then answers.
+fn run_while_sorting(arguments: &[&str], counts: [u64; 2]) -> Output {
+    let listener = TcpListener::bind(fresh_address()).unwrap();
+    let server = listener.local_addr().unwrap().to_string();
+
+    let sidecar = std::thread::spawn(move || {
+        let (request, _) = listener.accept().unwrap();
+        for count in counts {
+            respond(&listener.accept().unwrap().0, "200 OK", &format!("nEntriesVisited={count}\n"));
+        }
+        if counts[1] > counts[0] {
+            respond(&request, "200 OK", "key\n");
+        }
+        request
+    });
+
+    let output = run(&[arguments, &["--server", &server]].concat(), &[]);
+    wait_until("the command has asked twice", || sidecar.is_finished());
+    output
+}
+
+#[test]
+#[ignore = "waits for two timeouts of 10 s"]
+fn a_request_by_prefix_waits_while_the_sidecar_sorts_but_not_while_it_hangs() {
+    std::thread::scope(|scope| {
+        for arguments in [&["ls"][..], &["del", "--all", "--replicas", "ready"]] {
+            scope.spawn(|| {
+                let output = run_while_sorting(arguments, [1, 2]);
+                assert!(output.status.success(), "{output:?}");
+            });
+        }
+        scope.spawn(|| assert_fails(&run_while_sorting(&["ls"], [1, 1]), 1, &["timed out"]));
+
+        let frozen = Node::alone(&[]);
+        frozen.freeze();
+        assert_fails(&run_client(&frozen, &["ls"], b""), 1, &["timed out"]);
+    });
 }
 
 #[test]
