@@ -1,8 +1,9 @@
 //! Keys and prefixes that end in `*`, which is no wildcard.
 
 use super::running::Running;
-use super::{Scratch, run_client, stderr};
-use crate::support::Node;
+use super::{Scratch, respond, run_client, stderr};
+use crate::support::{Node, fresh_address, run};
+use std::net::TcpListener;
 
 const HINT: &str = r#"use --prefix "sessions/""#;
 
@@ -69,6 +70,25 @@ fn a_key_may_really_end_in_a_star() {
         assert_no_hint(&node, &format!("del {selection} --replicas ready"), 0);
         assert_eq!(node.count("keys"), 1);
     }
+}
+
+#[test]
+fn a_key_that_only_a_replica_has_is_no_pattern() {
+    let listener = TcpListener::bind(fresh_address()).unwrap();
+    let server = listener.local_addr().unwrap().to_string();
+
+    // The pod lacks the key, has its neighbour, and then reports the deletion.
+    let responses =
+        [("404 Not Found", ""), ("200 OK", "{\"key\":\"ab\"}\n"), ("204 No Content", "")];
+    std::thread::spawn(move || {
+        for (status, body) in responses {
+            let closing = format!("{status}\r\nConnection: close");
+            respond(&listener.accept().unwrap().0, &closing, body);
+        }
+    });
+
+    let output = run(&["del", "a*", "--replicas", "ready", "--server", &server], &[]);
+    assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()));
 }
 
 #[test]
