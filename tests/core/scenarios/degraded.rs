@@ -12,7 +12,7 @@ use gossip_sidecar::internals::core::gossip::DegradedCause;
 /// The index of the ready Service among the DNS names.
 const READY_NAME: usize = 1;
 
-fn degraded_causes(simulator: &Simulator) -> Vec<Option<DegradedCause>> {
+pub fn degraded_causes(simulator: &Simulator) -> Vec<Option<DegradedCause>> {
     simulator.live().map(|pod| simulator.nodes[pod].degraded_cause()).collect()
 }
 

@@ -7,11 +7,12 @@ use crate::support::new_state;
 use gossip_sidecar::internals::core::exchange::{Claimed, Summary, Verified};
 use gossip_sidecar::internals::core::gossip::ReplicaCount::All;
 use gossip_sidecar::internals::core::gossip::{
-    Discovery, Drain, DrainPhase, Environment, Exit, Lifecycle, Loaded, Members, NameKind,
-    ReadyTimeout, ReplicaAcks,
+    DegradedCause, Discovery, Drain, DrainPhase, Environment, Exit, Failure, Lifecycle, Loaded,
+    Members, NameKind, ReadyTimeout, ReplicaAcks,
     Resolution::{self, Complete, Foreign, NoRecords, Truncated, Unconfirmed, Unknown},
 };
 use gossip_sidecar::internals::core::store::{Limits, Store, WallTime};
+use std::net::SocketAddr;
 
 const DEFAULT_TIMEOUT: ReadyTimeout = ReadyTimeout::Extensible(10_000);
 
@@ -86,6 +87,94 @@ fn a_truncated_answer_does_not_tell_who_all_are() {
         assert_eq!(ReplicaAcks::of(&members, 1).count(2), 1);
         assert_eq!(ReplicaAcks::of(&members, 1).suffice(All, 0), is_all);
     }
+}
+
+/// The members of a pod with two names, of which the first has listed address 1, which is dead.
+fn beside_a_dead_pod() -> Members {
+    let answers = [Complete(to_addresses(&[1, OWN])), Truncated(to_addresses(&[2]))];
+    let mut members = members_after(&answers);
+    fail_until_dead(&mut members);
+    members
+}
+
+fn fail_until_dead(members: &mut Members) {
+    for _ in 0..3 {
+        members.record_failed_exchange(to_address(1), Failure::default(), 0);
+    }
+}
+
+fn cause_after_timeout(members: &Members) -> Option<DegradedCause> {
+    let mut life = Lifecycle::new(ReadyTimeout::Fixed(0));
+    life.poll_readiness(members, 0);
+    life.degraded_cause()
+}
+
+fn has_missed_pod(members: &Members) -> bool {
+    cause_after_timeout(members) == Some(DegradedCause::MissedPod)
+}
+
+#[test]
+fn only_a_whole_answer_for_its_own_name_shows_that_a_pod_has_left() {
+    let truncated = || (0, Truncated(to_addresses(&[OWN])));
+    let complete = |name, addresses: &[u32]| (name, Complete(to_addresses(addresses)));
+
+    for (look_ups, has_left) in [
+        (vec![complete(0, &[OWN])], true),
+        (vec![(0, NoRecords)], true),
+        (vec![truncated()], false),
+        (vec![truncated(), (0, Unknown)], false),
+        (vec![truncated(), complete(0, &[OWN])], true),
+        (vec![truncated(), complete(0, &[1, OWN])], false),
+        (vec![truncated(), complete(1, &[2])], false),
+        (vec![truncated(), complete(1, &[2]), complete(0, &[3]), complete(0, &[1, OWN])], false),
+        (vec![truncated(), (1, NoRecords), (0, NoRecords)], false),
+        (vec![truncated(), (0, Truncated(to_addresses(&[1]))), complete(0, &[OWN])], true),
+    ] {
+        let mut members = beside_a_dead_pod();
+        for (name, answer) in look_ups.clone() {
+            members.record_look_up(name, answer, 0);
+        }
+        assert_eq!(has_missed_pod(&members), has_left, "{look_ups:?}");
+    }
+}
+
+#[test]
+fn truncated_answers_do_not_hide_that_a_serving_pod_has_kept_its_keys() {
+    use DegradedCause::{MissedPod, UnreachedPod};
+    type Answer = fn(Vec<SocketAddr>) -> Resolution;
+    let rows: [(Answer, DegradedCause); 2] = [(Complete, MissedPod), (Truncated, UnreachedPod)];
+
+    for (answer, cause) in rows {
+        let discovery = Discovery::new(&[NameKind::Dns], 1_000, Environment::Pod);
+        let mut members = Members::new(discovery.with_ready_names(&[NameKind::Dns]));
+        members.add_own_address(to_address(OWN));
+        members.record_look_up(0, Truncated(to_addresses(&[1, OWN])), 0);
+        members.record_look_up(1, Complete(to_addresses(&[1])), 0);
+        fail_until_dead(&mut members);
+
+        members.record_look_up(0, Truncated(to_addresses(&[OWN])), 0);
+        members.record_look_up(1, answer(to_addresses(&[OWN])), 0);
+        assert!(members.all().is_empty());
+        assert_eq!(cause_after_timeout(&members), Some(cause));
+    }
+}
+
+#[test]
+fn a_pod_that_has_given_its_keys_since_a_truncated_answer_dropped_it_is_not_missed() {
+    let mut members = beside_a_dead_pod();
+    members.record_look_up(0, Truncated(to_addresses(&[OWN])), 0);
+    assert!(members.get(to_address(1)).is_none());
+
+    members.record_look_up(0, Truncated(to_addresses(&[1])), 0);
+    let summary = Summary {
+        claimed: Claimed { node: Some(1), is_starting: true, ..Claimed::default() },
+        verified: Verified { has_all_of_peer: true, ..Verified::default() },
+        ..Summary::default()
+    };
+    members.record_exchange(Some(to_address(1)), &summary, 0);
+
+    members.record_look_up(0, Complete(to_addresses(&[OWN])), 0);
+    assert!(!has_missed_pod(&members));
 }
 
 #[test]

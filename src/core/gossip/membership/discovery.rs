@@ -6,7 +6,7 @@
 //! asked for.
 //!
 //! Only a complete answer removes an address that works. A truncated or empty answer only adds to
-//! the addresses of earlier answers.
+//! the addresses of earlier answers, and drops the dead ones among them.
 //!
 //! Look-ups are rare while nothing changes. Any hint that the list of pods is out of date begins a
 //! *refresh*: the next look-up is brought forward, and for a while the pauses stay short.
@@ -160,9 +160,8 @@ impl Discovery {
         let coverage = answer.coverage;
         let previous_coverage = self.names[index].coverage.replace(coverage);
 
-        // An incomplete answer removes only dead addresses. If all answers are empty it removes
-        // none: DNS that lists nobody, not even us, is more likely broken than right.
-        let is_credible = self.any_answer_is(Coverage::Complete) || self.is_truncated();
+        // An incomplete answer removes only dead addresses.
+        let is_credible = self.lists_anybody();
         let may_drop = |address: &SocketAddr| is_credible && is_dead(address);
         let have_addresses_changed = self.names[index].update_addresses(answer, may_drop);
 
@@ -271,6 +270,19 @@ impl Discovery {
         self.any_answer_is(Coverage::Truncated)
     }
 
+    /// The addresses of the name with this index, sorted, if its latest answer shows which pods
+    /// have left.
+    pub(super) fn whole_answer(&self, index: usize) -> Option<&[SocketAddr]> {
+        let name = self.name(index);
+        let is_credible = self.lists_anybody() && !self.omits_us();
+        (is_credible && name.coverage != Some(Coverage::Truncated)).then_some(&name.addresses)
+    }
+
+    /// DNS that lists nobody, not even us, is more likely broken than right.
+    fn lists_anybody(&self) -> bool {
+        self.any_answer_is(Coverage::Complete) || self.is_truncated()
+    }
+
     fn any_answer_is(&self, coverage: Coverage) -> bool {
         self.names.iter().any(|name| name.coverage == Some(coverage))
     }
@@ -369,6 +381,10 @@ impl Discovery {
 impl Discovery {
     pub(crate) fn has_ready_names(&self) -> bool {
         !self.ready_names.is_empty()
+    }
+
+    pub(super) fn is_ready_name(&self, index: usize) -> bool {
+        index >= self.names.len()
     }
 
     /// The addresses in the latest answers, our own included.
