@@ -19,7 +19,15 @@ from harness.settings import all_settings, written_defaults
 from harness.sidecar import Sidecar, new_ip, request
 from harness.stage import Stage
 from harness.wait import until
-from programs import LARGE, MINIMAL, SIDECAR, connect, lone_node, read_to_end
+from programs import (
+    LARGE,
+    MINIMAL,
+    SIDECAR,
+    connect,
+    lone_node,
+    mostly_waits,
+    read_to_end,
+)
 
 UPGRADE = {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c", "HTTP2-Settings": "AAEAAEAA"}
 
@@ -27,6 +35,7 @@ REFUSALS = [405, 406, 422, 501]
 
 # More than any pool has threads.
 CROWD = 40
+PROBE_THREADS = 32
 
 
 def keep_alive(stage, node):
@@ -168,6 +177,7 @@ def test_unfinished_uploads():
         same("once their clients have left, uploads go on", node.status("PUT", "/map/b", LARGE), 201)
 
 
+@mostly_waits
 def test_unread_responses():
     with lone_node() as (stage, node):
         node.put("large", LARGE)
@@ -323,6 +333,27 @@ def test_ipv6_and_probes():
         same("`health` finds the node", results, [0, 0])
 
     same("`health` fails without a node", attempt(MINIMAL, "health", env=node.settings).returncode, 1)
+
+
+def test_slow_clients_at_the_port_for_probes():
+    """There are so many that the wait expires if each gets a second of a thread's time. None of them ever reads."""
+    ip = new_ip()
+    with Stage(MINIMAL) as stage:
+        node = stage.sidecar(ip, METRICS_BIND=f"{ip}:4749")
+        threads = node.process_status("Threads")
+
+        slow = [connect(stage, node, b"GET /healthz HTTP/1.1\r\nCookie: ", 4749) for _ in range(PROBE_THREADS * (HANG_LIMIT_SECS + 5))]
+        probe = connect(stage, node, b"GET /healthz HTTP/1.1\r\n\r\n", 4749)
+
+        def is_answered_after_another_byte():
+            for connection in slow:
+                with contextlib.suppress(ConnectionError):
+                    connection.send(b"x")
+            return unread_bytes(probe) > 0
+
+        until("the probe is answered", is_answered_after_another_byte)
+        check(read_to_end(probe).startswith(b"HTTP/1.1 200"), f"a probe is answered behind {len(slow)} clients that drip bytes")
+        check(node.process_status("Threads") >= threads + PROBE_THREADS - 1, "which have taken all threads")
 
 
 def test_settings():

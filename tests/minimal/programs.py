@@ -16,6 +16,12 @@ LARGE = bytes(range(256)) * 4096
 PEER_PORT = 46747
 
 
+def mostly_waits(test):
+    """Marks a test that waits for the programs' timers, and needs little processor time. It runs beside the others."""
+    test.mostly_waits = True
+    return test
+
+
 @contextlib.contextmanager
 def lone_node(**settings):
     with Stage(MINIMAL) as stage:
