@@ -17,6 +17,7 @@ from programs import (
     SIDECAR,
     connect,
     first_turn,
+    mostly_waits,
     read_to_end,
 )
 
@@ -77,6 +78,7 @@ def test_the_same_key():
             check_writes_go_both_ways(f"a {NAMES[caller]} calls a {NAMES[called]} with the same key", old, new)
 
 
+@mostly_waits
 def test_the_key_modes():
     """Each two modes that meet when a running group gets a key."""
     key = new_key()
@@ -96,6 +98,7 @@ def test_bad_key_settings():
             check(result.returncode == 1 and "GOSSIP_KEY_FILE" in result.stderr, f"a bad {', '.join(settings)} is refused", result)
 
 
+@mostly_waits
 def test_a_wrong_key_or_none():
     right, wrong = new_key(), new_key()
     mistakes = {"a wrong key": (right, wrong), "no key": (right, ""), "the only key": ("", right)}
@@ -128,6 +131,7 @@ def test_a_keyless_caller_with_the_map():
         eventually("it then waits for that caller's map", lambda: b"refuse each other" in node.request("GET", "/readyz").body)
 
 
+@mostly_waits
 def test_a_change_of_the_key():
     old_key, next_key = new_key(), new_key()
     with Stage() as stage:

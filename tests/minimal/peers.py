@@ -9,7 +9,16 @@ from harness.report import check, eventually, same
 from harness.sidecar import frozen, new_ip
 from harness.stage import Stage
 from harness.wait import until
-from programs import LARGE, MINIMAL, PEER_PORT, SIDECAR, connect, first_turn, lone_node
+from programs import (
+    LARGE,
+    MINIMAL,
+    PEER_PORT,
+    SIDECAR,
+    connect,
+    first_turn,
+    lone_node,
+    mostly_waits,
+)
 
 KEYS = "abc"
 PEERS = 16
@@ -203,6 +212,7 @@ def test_many_nodes_drain_into_one():
         check(has_all and peak_kib <= MAX_PEAK_KIB, f"the last of {PEERS + 1} nodes takes all writes, in {peak_kib} KiB")
 
 
+@mostly_waits
 def test_no_round_is_lost_to_dead_addresses():
     """Two nodes call a sidecar each. One of them also knows addresses that hang, and addresses at which nothing listens."""
     rounds = 10
@@ -221,6 +231,7 @@ def test_no_round_is_lost_to_dead_addresses():
         check(calls >= rounds / 2, f"beside {len(dead)} dead addresses, a node calls its peer in {calls} of {rounds} rounds")
 
 
+@mostly_waits
 def test_a_round_ends_when_a_distant_peer_has_answered():
     """Each peer answers only after the round has turned to a substitute. A second node, which calls a near peer, counts the rounds."""
     rounds = 5
@@ -258,6 +269,7 @@ def test_a_job_is_a_guest():
             same("it hands its own write over", pod.get("/map/last"), b"words")
 
 
+@mostly_waits
 def test_an_idle_node_calls_less_often():
     """Two nodes call a sidecar each. Only the one that has been given SYNC_INTERVAL keeps its pace."""
     with Stage(SIDECAR) as stage:

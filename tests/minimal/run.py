@@ -28,12 +28,16 @@ def main(pattern=""):
     _, max_descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_descriptors, max_descriptors))
 
-    # The tests of discovery mostly wait, so they run beside the others.
-    with discovery.nameserver(), concurrent.futures.ThreadPoolExecutor(len(vars(discovery))) as pool:
-        waiting = [pool.submit(run_tests, [test]) for test in matching(discovery, pattern)]
-        run_tests(matching(clients, pattern) + matching(peers, pattern) + matching(keys, pattern))
-        for test in waiting:
-            test.result()
+    # All tests of discovery mostly wait. The busy tests take turns, since their drains have deadlines.
+    others = matching(clients, pattern) + matching(peers, pattern) + matching(keys, pattern)
+    waiting = matching(discovery, pattern) + [test for test in others if hasattr(test, "mostly_waits")]
+    busy = [test for test in others if test not in waiting]
+
+    with discovery.nameserver(), concurrent.futures.ThreadPoolExecutor(len(waiting) or 1) as pool:
+        runs = [pool.submit(run_tests, [test]) for test in waiting]
+        run_tests(busy)
+        for it in runs:
+            it.result()
 
 
 if "IS_ISOLATED" not in os.environ:
