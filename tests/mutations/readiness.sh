@@ -41,7 +41,9 @@ mutation "a degraded pod claims the map" gossip/lifecycle/readiness.rs \
 mutation "the degraded state is not inherited" gossip/lifecycle/readiness.rs \
     'self.inherit_degraded(members, uptime_ms);' '' scenarios::last_copies
 mutation "a pod may leave DNS unreached" gossip/membership/members.rs \
-    '|= member.is_missed()' '|= false && member.is_missed()' scenarios::last_copies
+    'if member.is_missed() && !omits_us {' 'if false {' scenarios::last_copies
+mutation "a truncated answer shows that a pod has left" gossip/membership/discovery.rs \
+    'is_credible && name.coverage != Some(Coverage::Truncated)' 'is_credible' scenarios::partial_views::a_pod_that_starts_late
 mutation "a guest that is cut off gives the map" exchange/mod.rs \
     'MapStatus::Whole if params.is_guest' 'MapStatus::Whole if false' scenarios::last_copies
 mutation "a restart ends the degraded state" disk/unready_marker.rs 'format!("doubted {}' 'format!("{}' scenarios::degraded
