@@ -74,7 +74,7 @@ fn tally_events(simulator: &Simulator, tally: &mut Tally) {
 
 #[test]
 fn whoever_follows_a_feed_has_the_map_in_spite_of_partitions_and_restarts() {
-    let tally = swarm("feeds", seeds(sized(32, 160)), small_cluster);
+    let tally = swarm("feeds", seeds(sized(48, 160)), small_cluster);
     println!("{tally:#?}");
     assert!(tally.values().all(|count| *count >= 10), "{tally:?}");
 }
