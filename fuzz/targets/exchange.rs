@@ -4,8 +4,8 @@
 #![no_main]
 
 use gossip_sidecar::internals::core::exchange::{
-    Exchange, ExchangeKind, ExchangeParams, FULL_TURN_BYTES, NotFrozen, MAX_TURNS, Next, PushSupport,
-    ResponderTrust, Summary,
+    Exchange, ExchangeKind, ExchangeParams, FULL_TURN_BYTES, MAX_TURNS, Next, NotFrozen,
+    PushSupport, ResponderTrust, Summary,
 };
 use gossip_sidecar::internals::core::push::PushReader;
 use gossip_sidecar::internals::core::store::{
@@ -293,7 +293,8 @@ fn honest_exchange(initiator: &mut Store, responder: &mut Store) {
         let mut input = &turn[..];
         while !input.is_empty() {
             let message = Message::read(&mut input).expect("a side reads what the other writes");
-            let next = listener.exchange.receive(listener.store, message, NotFrozen::IN_A_TEST, WALL);
+            let next =
+                listener.exchange.receive(listener.store, message, NotFrozen::IN_A_TEST, WALL);
             if next.expect("neither side is refused") == Next::Over {
                 return;
             }
