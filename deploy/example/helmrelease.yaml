@@ -96,4 +96,7 @@ spec:
                 path: /spec/template/spec/affinity/podAntiAffinity/preferredDuringSchedulingIgnoredDuringExecution/-
                 value:
                   weight: 100
-                  podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {gossip-sidecar/group: my-shop}}}
+                  podAffinityTerm:
+                    topologyKey: kubernetes.io/hostname
+                    labelSelector: {matchLabels: {gossip-sidecar/group: my-shop}}
+                    matchLabelKeys: [pod-template-hash]

@@ -35,7 +35,8 @@ GUESTS = ["deploy/job.yaml", "deploy/backup/backup.yaml"]
 
 GROUP = {"gossip-sidecar/group": "my-shop"}
 PREFERRED = "preferredDuringSchedulingIgnoredDuringExecution"
-TERM = {"weight": 100, "podAffinityTerm": {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": GROUP}}}
+RULE = {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": GROUP}, "matchLabelKeys": ["pod-template-hash"]}
+TERM = {"weight": 100, "podAffinityTerm": RULE}
 
 # These guard against an overlay's METRICS_BIND, and follow a Service that an overlay renames.
 WITHOUT_OVERLAYS = dict.fromkeys(["args", "env.GOSSIP_SERVICE", "env.MY_POD_SERVICE", "env.MY_POD_READY_SERVICE"])

@@ -22,8 +22,8 @@ def installed(kind, components=(), **pod_fields):
     return pod_of(found)
 
 
-def preference(key, labels):
-    return {"weight": 100, "podAffinityTerm": {"topologyKey": key, "labelSelector": {"matchLabels": labels}}}
+def preference(key, labels, **fields):
+    return {"weight": 100, "podAffinityTerm": {"topologyKey": key, "labelSelector": {"matchLabels": labels}, **fields}}
 
 
 def constraint(key, action):
@@ -31,7 +31,7 @@ def constraint(key, action):
 
 
 def test_the_preference_goes_behind_the_applications_own_terms():
-    ours = preference(HOSTNAME, {GROUP_LABEL: "prod-shop"})
+    ours = preference(HOSTNAME, {GROUP_LABEL: "prod-shop"}, matchLabelKeys=["pod-template-hash"])
     theirs = [preference(key, {"app": "shop"}) for key in [ZONE, HOSTNAME]]
     hard = [theirs[0]["podAffinityTerm"]]
     on_arm = {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": [{"key": "kubernetes.io/arch", "operator": "Exists"}]}]}}

@@ -195,6 +195,7 @@ pod = one(old, "Deployment")["spec"]["template"]["spec"]
 [container] = pod.pop("initContainers")
 del container["restartPolicy"], container["startupProbe"]
 pod["containers"].append(container)
+del pod["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"][0]["podAffinityTerm"]["matchLabelKeys"]
 validate("k8s-deploy.yaml without native sidecars", old, [OLD_VERSION])
 
 for name, service in yaml.safe_load((ROOT / "compose.yaml").read_text())["services"].items():

@@ -28,7 +28,7 @@ config.linkerd.io/skip-outbound-ports: {{ $outbound }}
 
 {{/*
 For the pod's affinity. Takes a list of the context and the workload's own affinity, and adds a preference for a node without another
-pod of the group.
+pod of the group and of the same ReplicaSet. deploy/internal/spread/transformers.yaml gives the reasons.
 */}}
 {{- define "gossip-sidecar.affinity" -}}
 {{- if not (and (kindIs "slice" .) (eq (len .) 2) (kindIs "map" (last . | default dict))) -}}
@@ -38,7 +38,8 @@ pod of the group.
 
 {{- if include "gossip-sidecar.isOn" (first .) -}}
 {{- $selector := dict "matchLabels" (include "gossip-sidecar.labels" (first .) | fromYaml) -}}
-{{- $term := dict "weight" 100 "podAffinityTerm" (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector) -}}
+{{- $rule := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector "matchLabelKeys" (list "pod-template-hash") -}}
+{{- $term := dict "weight" 100 "podAffinityTerm" $rule -}}
 {{- $antiAffinity := $affinity.podAntiAffinity | default dict -}}
 {{- $preferred := $antiAffinity.preferredDuringSchedulingIgnoredDuringExecution | default list -}}
 {{- $_ := append $preferred $term | set $antiAffinity "preferredDuringSchedulingIgnoredDuringExecution" -}}

@@ -1,6 +1,10 @@
 # Asks the scheduler to put the group's pods on different nodes, so that a node's death does not take every copy of the map. This is
 # only a preference, so no pod ever stays Pending for it.
 #
+# With matchLabelKeys, only the pods of one ReplicaSet count. Otherwise a roll-out's new pods would flee from the nodes of the old ones,
+# and so crowd the other nodes, or leave a ReadWriteOnce volume behind. A StatefulSet's pods lack that label, so Kubernetes ignores the
+# key, and counts the whole group. That suits them, since each old pod is gone before its replacement is placed.
+#
 # A topologySpreadConstraint would do harm. It turns off the scheduler's own spreading over zones, and `kubectl apply` merges it with the
 # workload's own constraint for the same key.
 ---
@@ -38,7 +42,11 @@ metadata: {name: add-the-term}
 target: {labelSelector: gossip-sidecar/workload}
 patch: |-
   - {op: remove, path: /metadata/annotations/gossip-sidecar~1own}
-  - {op: add, path: /term, value: {weight: 100, podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {}}}}}
+  - op: add
+    path: /term
+    value:
+      weight: 100
+      podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: {}}, matchLabelKeys: [pod-template-hash]}
   - op: copy
     from: /spec/template/metadata/labels/gossip-sidecar~1group
     path: /term/podAffinityTerm/labelSelector/matchLabels/gossip-sidecar~1group

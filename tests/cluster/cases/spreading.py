@@ -1,13 +1,87 @@
-"""The block of docs/INSTALL.md on two workers, beside a control plane that is tainted and so runs none of the pods."""
+"""Where the scheduler puts the pods: by the preference that every install has, and by the rule of one-per-node."""
 
+import os
 import re
 
 from case import case
+from cases.installations import inject
 from group import is_ready
 from harness.pages import SEVERAL_NODES_INSTALL
+from project import VERSION
 from waits import until
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
+
+
+def check_spread(group, workers, replicas, when):
+    group.await_ready_pods(replicas)
+    counts = [len(group.pods_on(node)) for node in workers]
+    group.check(all(counts) and sum(counts) == replicas, f"{when}: the workers have {counts} pods", "one has no copy of the map")
+    group.check_recovery(when)
+
+
+# --- the preference ---
+
+
+def install_on_first_node(group, replicas):
+    """As during a drain of the second."""
+    _, second = group.rack.nodes
+    group.set_replicas(replicas)
+
+    group.kubectl("cordon", second.name)
+    group.install()
+    group.kubectl("uncordon", second.name)
+
+
+def occupy(group, node):
+    """Makes this the node that the scheduler likes least, by a pod that requests half of its processors."""
+    container = {"name": "neighbour", "image": "pause:1", "resources": {"requests": {"cpu": f"{os.cpu_count() * 500}m"}}}
+    metadata = {"name": "neighbour", "labels": {"app": "database"}}
+    group.create({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"nodeName": node.name, "containers": [container]}})
+
+
+def check_roll_out_spreads(group):
+    group.roll_out()
+    check_spread(group, group.rack.nodes, 2, "a roll-out from one node")
+
+
+@case("spread", ci=True, nodes=2)
+def the_old_pods_of_a_roll_out_do_not_count(group):
+    first, second = group.rack.nodes
+    occupy(group, second)
+    install_on_first_node(group, replicas=1)
+
+    group.roll_out()
+    [node] = [pod["spec"]["nodeName"] for pod in group.pods()]
+    group.check(node == first.name, "a single replica stays on the emptiest node, where its volume would be attached", node)
+    group.kubectl("delete", "pod", "neighbour", "--grace-period=1")
+
+    install_on_first_node(group, replicas=2)
+    check_roll_out_spreads(group)
+
+
+@case("spread-injection", nodes=2)
+def the_api_server_resolves_the_label_of_an_injected_term(group):
+    inject(group, VERSION)
+    install_on_first_node(group, replicas=2)
+    check_roll_out_spreads(group)
+
+
+@case("spread-statefulset", nodes=2)
+def pods_without_the_label_count_the_whole_group(group):
+    group.edit(lambda workload, _: workload.update(kind="StatefulSet"))
+    group.workload = "statefulset/my-shop"
+    group.list_components("statefulset/sidecar")
+
+    install_on_first_node(group, replicas=2)
+    check_roll_out_spreads(group)
+
+    [term] = group.pods()[0]["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
+    selector = term["podAffinityTerm"]["labelSelector"]
+    group.check(selector == {"matchLabels": {"gossip-sidecar/group": "my-shop"}}, "the term selects the group, and no more", selector)
+
+
+# --- the block of docs/INSTALL.md on two workers, beside a control plane that is tainted and so runs none of the pods ---
 
 
 def prepare_site(group):
@@ -38,13 +112,6 @@ def await_pending_pod(group):
         return any("didn't match pod topology spread constraints" in it.get("message", "") for it in pod["status"].get("conditions", []))
 
     until("one pod to stay Pending", lambda: [is_turned_down(pod) for pod in group.pods() if not is_ready(pod)] == [True])
-
-
-def check_spread(group, workers, replicas, when):
-    group.await_ready_pods(replicas)
-    counts = [len(group.pods_on(node)) for node in workers]
-    group.check(all(counts) and sum(counts) == replicas, f"{when}: the workers have {counts} pods", "one has no copy of the map")
-    group.check_recovery(when)
 
 
 def drain_each_worker(group, workers, replicas):
