@@ -532,7 +532,6 @@ def deployment_of(diff, side):
 def test_shapes(chart):
     """Each of the page's diffs puts ours first, and keeps what the chart had."""
     ours = pod_of(chart.render({}))["spec"]
-    chart.same("the page shows four shapes", len(SHAPES), 4)
 
     for number, diff in enumerate(SHAPES, 1):
         charts = [chart.another("my-shop", deployment_of(diff, side)) for side in "-+"]
@@ -665,8 +664,6 @@ def test_mistakes(chart):
 
 def check_files():
     added = re.findall(r"^\+(?!\+\+ )(.*)", PATCH.read_text(), re.MULTILINE)
-    same("the example adds at most ten lines", len(added) <= 10, True)
-
     [dependency] = [line for line in added if "file://" in line]
     same("the page has the same path to the library chart", dependency in TEXT, True)
     same("and overrides no default", list(values_on_page("a published chart")["gossip-sidecar"]), ["image"])

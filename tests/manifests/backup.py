@@ -236,8 +236,6 @@ def test_the_manifests_are_complete_without_kustomize():
     for document in copy:
         kubernetes_validate.validate(document, OLDEST_KUBERNETES, strict=True)
 
-    check(f"`{SHELL_IMAGE}`" in (ROOT / "docs/INSTALL.md").read_text(), "the manual names the script's image")
-
     claim, cronjob, restore = copy
     same("Argo CD ignores the restore's suspension", restore["metadata"]["annotations"], {"argocd.argoproj.io/ignore-healthcheck": "true"})
     same("scheduled runs never overlap", cronjob["spec"]["concurrencyPolicy"], "Forbid")

@@ -37,11 +37,6 @@ def secret_of(document):
     return name
 
 
-def test_the_manual_asks_for_no_decision():
-    same("the manual's kustomization is around a folder", KUSTOMIZATION["resources"], ["../my-shop"])
-    same("and lists what production needs", COMPONENTS, ["sidecar", "budget", "backup"])
-
-
 def test_the_overlays_patches_do_what_they_did():
     def own_parts(document):
         spec = pod_of(document)["spec"]

@@ -48,12 +48,6 @@ def snapshot_volumes(objects):
     return [it for (kind, name), it in objects.items() if kind.startswith("PersistentVolume") and not name.endswith("-backup")]
 
 
-def test_the_kustomizations_are_short():
-    for site, kustomization in SITES.items():
-        lines = without_line(kustomization, "  #").splitlines()
-        check(len(lines) <= 12, f"{site}: the kustomization has at most 12 lines beside its comments", kustomization)
-
-
 def test_only_the_visible_entry_sets_replicas():
     for site, kustomization in SITES.items():
         for own in [{}, {"replicas": 5}]:

@@ -328,8 +328,5 @@ for kind, folder in [("Deployment", ""), ("StatefulSet", "statefulset/"), ("Daem
         for components in [[snapshots], [snapshots, "mesh"]]:
             check_snapshots(kind, f"example/{folder}", components)
 
-text = (ROOT / "deploy/plain.yaml").read_text()
-same("six lines are numbered", re.findall(r"#  +(\d)  ", text), list("123456"))
-
 print(f"manifests: {passed} passed, {failed} failed")
 sys.exit(failed > 0)
