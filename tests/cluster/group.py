@@ -104,7 +104,7 @@ class Group:
 
         if release:
             archive = self.repository / "manifests.tar"
-            paths = ["deploy", "k8s-deploy.yaml", "README.md", "docs"]
+            paths = ["deploy", "docs"]
             run("git", "-c", "safe.directory=*", "archive", f"--output={archive}", release.commit, *paths, cwd=ROOT)
             run("tar", "--extract", f"--file={archive}", cwd=self.repository)
         else:
@@ -220,6 +220,10 @@ class Group:
 
     def pods_on(self, node):
         return self.get(f"pods?fieldSelector=spec.nodeName={node.name}")
+
+    def policies(self):
+        """The specs of the network policies, by name. This cluster stores them, but does not enforce them."""
+        return {it["metadata"]["name"]: it["spec"] for it in self.get("networkpolicies", "apis/networking.k8s.io/v1")}
 
     def dns_answer(self):
         return self.rack.dns.look_up(f"{self.service}.{self.namespace}.svc.{self.rack.dns.domain}")

@@ -57,7 +57,6 @@ def make_all(binary, release):
         make_sidecar(VERSION, f"{binary}-minimal", "gossip-sidecar-minimal")
     if release:
         make_sidecar(release.version, release.binary)
-        make_sidecar(release.version, Path(release.binary).with_name(f"gossip-sidecar-minimal-{release.commit}"), "gossip-sidecar-minimal")
 
     shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr", "nc", "wget", "mv", "date"]}
     make(["pause:1"], shell, ["sleep", "inf"], user="65535")

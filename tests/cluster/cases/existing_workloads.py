@@ -11,7 +11,6 @@ from cases.installations import follow_manual
 from cases.surroundings import run_guest_job
 from group import addresses
 from harness.pages import CLUSTER_INSTALL, block
-from policies import policies
 from waits import until
 
 JOB = "deploy/job.yaml"
@@ -67,7 +66,7 @@ def install_with_helm(group):
 
 
 def check_added_policy(group):
-    rules = [rule for name, spec in policies(group).items() if name != "own" for rule in spec["ingress"]]
+    rules = [rule for name, spec in group.policies().items() if name != "own" for rule in spec["ingress"]]
     admitted = [(len(rule.get("from", [])), [port["port"] for port in rule["ports"]]) for rule in rules]
     group.check(admitted == [(2, [46747, 46748])], "only the group and its guests are admitted, to the sidecar's ports", rules)
 

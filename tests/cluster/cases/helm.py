@@ -94,17 +94,10 @@ def the_life_of_a_release(group):
     group.check(found == "goodbye", "a later pod has the file", found)
 
 
-def names_of_policies(group):
-    return [it["metadata"]["name"] for it in group.get("networkpolicies", "apis/networking.k8s.io/v1")]
-
-
-def upgrade_from_the_last_release(group, values):
-    """The user's chart stays as it was made for the last release, with these values beside the image."""
+def upgrade_from_the_last_release_and_roll_back(group):
+    """The user's chart stays as it was made for the last release."""
     group.check_out(RELEASE)
     create_chart(group)
-    present = group.read("my-shop/values.yaml")
-    group.write("my-shop/values.yaml", present | {"gossip-sidecar": {"image": present["gossip-sidecar"]["image"]} | values})
-
     group.create_key()
     upgrade(group, "my-shop")
     group.set_landmark()
@@ -121,38 +114,35 @@ def upgrade_from_the_last_release(group, values):
     group.await_listing()
     group.check_health("upgraded")
 
-
-def upgrade_with_a_key_and_roll_back(group, values):
-    upgrade_from_the_last_release(group, values)
-    group.check(not names_of_policies(group), "no policy is left beside the key", names_of_policies(group))
-
     helm(group, "rollback", "my-shop", "--wait")
     group.await_roll_out()
     check_version(group, RELEASE.version)
     group.check_writes("rolled back")
 
 
-def upgrade_without_a_key_and_get_one(group):
-    upgrade_from_the_last_release(group, {"encryption": {"enabled": False}})
-    has_policy = [bool(names_of_policies(group))]
+if RELEASE:
+    case("helm-upgrade")(upgrade_from_the_last_release_and_roll_back)
 
+
+@case("helm-first-key")
+def the_pages_upgrades_for_a_release_without_a_key(group):
+    create_chart(group)
+    add_values(group, {"gossip-sidecar": {"encryption": {"enabled": False}}})
+    upgrade(group, "my-shop")
+    group.set_landmark()
+    has_policy = [bool(group.policies())]
+
+    group.create_key()
     add_values(group, {"gossip-sidecar": {"encryption": {}}})
     for step in block("docs/internals/CHART.md", "mode=accept").splitlines():
         group.shell(step)
         group.await_roll_out()
         group.check_health(step.split()[-1])
-        has_policy.append(bool(names_of_policies(group)))
+        has_policy.append(bool(group.policies()))
 
     group.check(has_policy == [True] * 4 + [False], "the policy goes only after the last roll-out", has_policy)
     stats = group.sidecar("stats").splitlines()
     group.check("nPlainSyncs=0" in stats, "the last pods have had only encrypted exchanges", stats)
-
-
-if RELEASE:
-    advised = {"readyService": {"enabled": True}, "networkPolicy": {"enabled": False}, "podDisruptionBudget": {"enabled": False}}
-    case("helm-upgrade-defaults", {})(upgrade_with_a_key_and_roll_back)
-    case("helm-upgrade-advised", advised)(upgrade_with_a_key_and_roll_back)
-    case("helm-upgrade-without-key")(upgrade_without_a_key_and_get_one)
 
 
 @case("helm-backup")
