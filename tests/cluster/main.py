@@ -18,8 +18,11 @@ from project import RELEASE
 from rack import Rack
 from waits import side_by_side
 
-# With more, a roll-out on two cores outlasts the DNS cache that it is meant to race.
-CASES_AT_A_TIME = 5
+# These cases mostly wait: for a stall, for DNS, or for Kubernetes to notice a dead node.
+OWN_RACKS_AT_A_TIME = 5
+
+# These mostly replace pods. With more, a roll-out on two cores outlasts the DNS cache that it is meant to race.
+ON_SHARED_RACK_AT_A_TIME = 3
 
 
 def describe(case, namespace):
@@ -76,6 +79,21 @@ def run_case(case, shared_rack):
     case.note(f"took {time.monotonic() - began:.0f} s")
 
 
+def run_side_by_side(cases, shared_rack):
+    """In two lanes, so that the processors work for one kind of case while the other waits."""
+
+    def run_lane(lane):
+        its_cases, at_a_time = lane
+        side_by_side(lambda case: run_case(case, shared_rack), its_cases, at_a_time)
+
+    # A long case that began last would end the run all by itself. Those behind a DNS cache take longest.
+    longest_first = sorted(cases, key=lambda case: (case.has_dns_cache, case.own_nodes), reverse=True)
+    on_own_racks = [case for case in longest_first if case.own_nodes]
+    on_shared_rack = [case for case in longest_first if not case.own_nodes]
+
+    side_by_side(run_lane, [(on_own_racks, OWN_RACKS_AT_A_TIME), (on_shared_rack, ON_SHARED_RACK_AT_A_TIME)])
+
+
 def start_cluster(binary, chosen):
     """Returns the rack that the cases share."""
     cluster.make_certificate()
@@ -101,7 +119,7 @@ def main(binary, pattern):
     shared_rack = start_cluster(binary, chosen)
     print(f"# the cluster is up after {time.monotonic() - began:.0f} s; {len(chosen)} cases follow", flush=True)
 
-    side_by_side(lambda case: run_case(case, shared_rack), [case for case in chosen if not case.runs_alone], CASES_AT_A_TIME)
+    run_side_by_side([case for case in chosen if not case.runs_alone], shared_rack)
 
     for case in chosen:
         if case.runs_alone:
