@@ -16,13 +16,26 @@ ARCHIVES = Path("/var/lib/cluster/images")
 REGISTRY = "registry.example.com"
 
 
+def write_layer(archive, files):
+    """A file with several paths is stored once. Every node imports every image, and BusyBox has up to ten paths in each."""
+    first_paths = {}
+
+    with tarfile.open(archive, "w", dereference=True) as layer:
+        for path, source in files.items():
+            if source in first_paths:
+                link = tarfile.TarInfo(path.lstrip("/"))
+                link.type, link.linkname = tarfile.SYMTYPE, first_paths[source]
+                layer.addfile(link)
+            else:
+                layer.add(source, path)
+                first_paths[source] = path
+
+
 def make(names, files, entrypoint, user="0"):
     """Makes an image of files, given by their path in it, in the form that `docker save` writes."""
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
-        with tarfile.open(folder / "layer.tar", "w", dereference=True) as layer:
-            for path, source in files.items():
-                layer.add(source, path)
+        write_layer(folder / "layer.tar", files)
 
         digest = hashlib.sha256((folder / "layer.tar").read_bytes()).hexdigest()
         config = {
