@@ -18,7 +18,7 @@ KUSTOMIZE = ["kustomize", "build"] if shutil.which("kustomize") else ["kubectl",
 
 def objects_in(text):
     """With the items of a List in its place."""
-    documents = [it for it in yaml.safe_load_all(text) if it]
+    documents = [it for it in yaml.load_all(text, yaml.CSafeLoader) if it]
     return [it for document in documents for it in (document["items"] if document.get("kind") == "List" else [document])]
 
 
