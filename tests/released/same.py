@@ -38,7 +38,7 @@ ONE_TOKEN = file("token", TOKEN)
 ONE_READ_TOKEN = file("read-token", READ_TOKEN)
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 DURATIONS = ["250ms", "1s", "90s", "5m", "1h", "1h30m", "1h 30m", "2min", "1day", "0s", "0ms", "0", "1", "1.5s", "-1s", "soon", "367days"]
-DURATIONS += ["auto", "1M"]
+DURATIONS += ["auto"]
 SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "-1", "many"]
 SIZES += ["64Ki", "1Mi", "1.5Mi", "1Gi", "1M", "1m"]
 TRUTHS = ["true", "false", "1", "yes", "True", "FALSE", "auto"]
@@ -112,6 +112,8 @@ ONLY_PARSED = {
     # What Kubernetes sets for a Service named "client" or "peer".
     "CLIENT_PORT": ["tcp://10.0.0.7:80"],
     "PEER_PORT": ["tcp://10.0.0.7:80"],
+    # Only the release starts with this.
+    "TOMBSTONE_TTL": ["1M"],
 }
 
 
@@ -440,6 +442,7 @@ COMMANDS = [
     ["restore", "--salvage", JOURNAL_ALONE],
     ["restore", b""],
     ["get", "lasting", "none", "restored/flag", "restored/login", "restored/object"],
+    ["del", "--prefix", "restored/*", "--replicas", "ready"],
 ]
 
 
@@ -685,6 +688,7 @@ def development(binary, place):
             server = url.strip().removeprefix("http://")
             export = re.sub(r" PATH=.*", "", export)  # That depends on the program's name and folder.
             seen["prints"] = (url + export).replace(NET, "NET").replace(server.rpartition(":")[2], "PORT")
+            seen["size"] = json.loads(run(binary, ["stats", "--json", "--server", server])[1])["maxStoreBytes"]
 
             for replicas in ["ready", "all", "1"]:
                 seen[f"replicas={replicas}"] = run(binary, ["put", "a", "1", "--replicas", replicas, "--wait", "10ms", "--server", server])[0]
