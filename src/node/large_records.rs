@@ -16,7 +16,8 @@ use std::time::Duration;
 /// is getting the record from others, which need the bandwidth.
 const PAUSE_MS: u64 = 30_000;
 
-/// For this long after a slow transfer has last moved, the network counts as slow. It spans a pause.
+/// For this long after a slow transfer has last moved, the network counts as slow. That spans a
+/// pause.
 const SLOW_FOR_MS: u64 = PAUSE_MS + 15_000;
 
 /// The time until which a peer is occupied by a transfer that has not ended.

@@ -49,8 +49,8 @@ pub fn record_failure(node: &Node, connection: &mut Connection, error: &Exchange
         node.send_event(Event::Refused(SocketAddr::new(peer.ip().to_canonical(), port)));
     }
 
-    // A pod of ours that cannot finish its handshake in time is behind a saturated network. A pod that
-    // closes the connection says nothing about the network: it may simply have exited.
+    // A pod of ours that cannot finish its handshake in time is behind a saturated network. A pod
+    // that closes the connection says nothing about the network: it may simply have exited.
     let ip = peer.ip().to_canonical();
     let is_unproven = matches!(error, ExchangeError::Encryption(EncryptionFailure::Unproven));
     let may_be_slow = is_unproven && !ip.is_loopback() && node.is_member(ip);

@@ -1,7 +1,7 @@
 //! Recognizes a key or prefix that was meant as a pattern, such as `sessions/*`.
 //!
 //! `*` is an ordinary character, and a key may end in it. So an argument counts as a pattern only
-//! if it ends in `*`, matches nothing as it stands, and there are keys under the text before the `*`.
+//! if it ends in `*`, matches nothing as it stands, and there are keys under the text before it.
 
 use super::scan::{has_keys, read_key};
 use crate::cli::client::ApiClient;
