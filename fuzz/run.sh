@@ -2,7 +2,7 @@
 # Replays the inputs that are kept in fuzz/seeds, and then fuzzes the targets side by side, for the given time.
 #
 #   fuzz/run.sh SECONDS [TARGET...]      all targets, or those that are named; with 0 seconds, only the replay
-#   fuzz/run.sh --build                  only compiles them
+#   fuzz/run.sh --build                  only compiles them for the replay
 #
 # Needs Rust (stable is enough) and a C++ compiler (g++ or clang++). The last line is the verdict, "fuzz: N passed,
 # N failed". An input that breaks a target is left in fuzz/artifacts. SEED is the fuzzers' seed [drawn].
@@ -29,8 +29,11 @@ export CARGO_BUILD_RUSTFLAGS="${flags[*]}"
 out=${CARGO_TARGET_DIR:-../target}/fuzz
 # With an explicit target cargo does not apply the flags to build scripts.
 host=$(rustc -vV | sed -n 's/^host: //p')
+
+# Optimising takes far longer than the replay does.
+if [[ $seconds = 0 || $seconds = --build ]]; then profile=dev folder=debug; else profile=release folder=release; fi
 echo "compiling the targets"
-if ! cargo build --quiet --release --examples --locked --target "$host" --target-dir "$out"; then
+if ! cargo build --quiet --profile $profile --examples --locked --target "$host" --target-dir "$out"; then
     echo "fuzz: 0 passed, ${#targets[@]} failed"
     exit 1
 fi
@@ -45,7 +48,7 @@ fuzz() {
     local work=(-max_total_time="$seconds" "corpus/$target")
     [ "$seconds" -gt 0 ] || work=(-runs=0)
 
-    "$out/$host/release/examples/$target" -seed="$seed" -timeout=10 -rss_limit_mb=512 -max_len=4096 \
+    "$out/$host/$folder/examples/$target" -seed="$seed" -timeout=10 -rss_limit_mb=512 -max_len=4096 \
         -dict=$dictionary -artifact_prefix="artifacts/$target-" "${work[@]}" "seeds/$target" >"$logs/$target" 2>&1
 }
 

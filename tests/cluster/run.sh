@@ -72,8 +72,8 @@ trap 'exit 130' INT TERM
 rm -rf "$logs"
 mkdir -p "$logs" "$disk"
 
-# In the background, since a trap has to wait for a command in the foreground.
-env --ignore-environment PATH="$PATH" LANG=C.UTF-8 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASE="$release" \
+# In the background, since a trap has to wait for a command in the foreground. With GOGC, Kubernetes trades memory for processor time.
+env --ignore-environment PATH="$PATH" LANG=C.UTF-8 GOGC=400 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASE="$release" \
     CGROUP="$cgroup" CGROUP_HIERARCHIES="${hierarchies[*]}" DISK="$disk" \
     unshare "${namespaces[@]}" tests/cluster/hub.sh "$logs" "$python" -B tests/cluster/main.py "$binary" "${2:-}" &
 wait $!

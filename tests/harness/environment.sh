@@ -18,6 +18,9 @@ isolate() {
     HOME=$(mktemp -d "$1/home.XXXXXX")
     export HOME LC_ALL=C PYTHONUNBUFFERED=1
 
+    # With Go's default, kustomize spends over a quarter of its time collecting garbage.
+    export GOGC=400
+
     # Without this file, curl would go on to the home that /etc/passwd names.
     touch "$HOME/.curlrc"
 }
