@@ -6,7 +6,7 @@ use crate::api::preconditions::{ETag, Preconditions};
 use crate::api::representation::{KeyState, Representation};
 use crate::api::response::{JSON, OCTET_STREAM, PLAIN_TEXT, Response, TextFormat};
 use crate::api::room;
-use crate::core::store::{Entry, Observer, Pairs, Put, Store, WallTime};
+use crate::core::store::{Entry, Observer, Pairs, Put, Remembrance, Store, Version, WallTime};
 use crate::text::body::{self, Allocate, BodyWriter, NeedsMemory};
 
 /// A deletion by prefix copies about this many bytes of keys at a time. A copy of all its keys
@@ -43,7 +43,7 @@ pub fn get(
         return Ok(response);
     }
     if found.is_empty() {
-        return Ok(none_present(store, keys, wall));
+        return Ok(Traces::of(store, keys, wall).none_present());
     }
 
     let now = store.cluster_time(wall);
@@ -147,10 +147,12 @@ pub fn put_form(
     }
 }
 
-/// Deletes all the keys, or none: 204 if at least one of them was present.
+/// Deletes all the keys, or none: 204 if at least one of them was present. See
+/// [`Store::delete_absent`] for the others, and for `max_key_bytes`.
 pub fn delete(
     store: &mut Store,
     keys: &[String],
+    max_key_bytes: usize,
     preconditions: &Preconditions,
     wall: WallTime,
     observer: Observer<'_>,
@@ -159,23 +161,36 @@ pub fn delete(
         return failed_precondition(store, preconditions);
     }
 
-    let deleted = store.delete_all(keys, wall, observer);
-    deletion_response(store, keys, deleted, wall)
+    // A tombstone would also delete a value on another pod, which no precondition has seen.
+    let needs_tombstone =
+        |key: &&String| preconditions.is_empty() && !store.has_stored_value(key, wall);
+    let absent_keys: Vec<&String> = keys.iter().filter(needs_tombstone).collect();
+
+    let deleted = match store.delete_all(keys, wall, observer) {
+        Ok(deleted) => deleted,
+        Err(refused) => return refusal(store, refused, wall),
+    };
+    let traces = Traces::of(store, keys, wall);
+    let remembrance = store.delete_absent(&absent_keys, max_key_bytes, wall, observer);
+    deletion_response(store, keys, deleted, traces, remembrance)
 }
 
-/// The response to a DELETE of `keys` that has deleted so many of them, or was refused.
+/// The response to a DELETE of `keys` that has deleted so many values. The `traces` are from before
+/// the request has left tombstones of its own.
 pub fn deletion_response(
     store: &Store,
     keys: &[String],
-    deleted: Result<usize, Put>,
-    wall: WallTime,
+    deleted: usize,
+    traces: Traces,
+    remembrance: Remembrance,
 ) -> Response {
-    match deleted {
-        Ok(0) => nothing_deleted(store, keys, wall),
-        Ok(_) if keys.len() == 1 => Response::empty(204),
-        Ok(count) => Response { deleted: Some(count), ..Response::empty(204) },
-        Err(refused) => refusal(store, refused, wall),
-    }
+    let response = match deleted {
+        0 if keys.iter().any(|key| store.defaults().get(key).is_some()) => only_defaults(),
+        0 => traces.none_present(),
+        _ if keys.len() == 1 => Response::empty(204),
+        count => Response { deleted: Some(count), ..Response::empty(204) },
+    };
+    Response { remembrance, ..response }
 }
 
 /// For the 504 of a DELETE that could not ask its replicas for `missing` of its `named` keys.
@@ -191,14 +206,10 @@ pub fn describe_undeleted(missing: usize, named: usize, is_store_full: bool) -> 
     format!("{keys} not deleted, and may exist on other pods: repeat the request{place}")
 }
 
-fn nothing_deleted(store: &Store, keys: &[String], wall: WallTime) -> Response {
-    // A key that is still present after a deletion can only have a default.
-    if keys.iter().any(|key| store.find(key, wall).is_some()) {
-        let reason = "none of these keys is present, except as a default from DEFAULTS_DIR, and \
-                      defaults cannot be deleted";
-        return Response::problem(404, reason);
-    }
-    none_present(store, keys, wall)
+fn only_defaults() -> Response {
+    let reason = "none of these keys is present, except as a default from DEFAULTS_DIR, and \
+                  defaults cannot be deleted";
+    Response::problem(404, reason)
 }
 
 /// Deletes all keys with a prefix, or none. Defaults are not affected.
@@ -287,19 +298,29 @@ fn etag_of(entry: Option<&Entry>) -> Option<ETag> {
     entry.map(|entry| ETag::Version(entry.version))
 }
 
-/// The 404 for absent keys. For a single key it tells of the deletion, while the store knows of
-/// one.
-fn none_present(store: &Store, keys: &[String], wall: WallTime) -> Response {
-    let mut response = Response::problem(404, "none of these keys is present");
-    if let [key] = keys {
-        response.deletion = store.find_deletion(key, wall);
-        response.has_tombstone = store.entry(key).is_some();
+/// What the store knows of an absent key's past. A request for several keys is told nothing.
+#[derive(Clone, Copy, Default)]
+pub struct Traces {
+    deletion: Option<Version>,
+    has_tombstone: bool,
+}
+
+impl Traces {
+    pub fn of(store: &Store, keys: &[String], wall: WallTime) -> Self {
+        let [key] = keys else { return Self::default() };
+        Self { deletion: store.find_deletion(key, wall), has_tombstone: store.entry(key).is_some() }
     }
-    response
+
+    /// The 404.
+    fn none_present(self) -> Response {
+        let Self { deletion, has_tombstone } = self;
+        let response = Response::problem(404, "none of these keys is present");
+        Response { deletion, has_tombstone, ..response }
+    }
 }
 
 /// The 503 or 507 for a write or deletion that the store has refused.
-pub(super) fn refusal(store: &Store, refused: Put, wall: WallTime) -> Response {
+pub fn refusal(store: &Store, refused: Put, wall: WallTime) -> Response {
     match refused {
         Put::Closed => Response::draining(),
         Put::EndOfTime => Response::problem(
@@ -332,7 +353,8 @@ mod tests {
         for preconditions in [&Preconditions::default(), &must_exist] {
             for key in ["present", "absent"] {
                 let written = put(store, key, Vec::new(), None, preconditions, wall, UNOBSERVED);
-                let deleted = delete(store, &[key.to_owned()], preconditions, wall, UNOBSERVED);
+                let keys = [key.to_owned()];
+                let deleted = delete(store, &keys, key.len(), preconditions, wall, UNOBSERVED);
                 let by_prefix = delete_prefix(store, key, TextFormat::Plain, wall, UNOBSERVED);
                 assert_eq!([written.status, deleted.status, by_prefix.status], [503; 3], "{key}");
             }

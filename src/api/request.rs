@@ -6,6 +6,7 @@ use crate::api::keys::Keys;
 use crate::api::preconditions::Preconditions;
 use crate::api::response::Response;
 use crate::core::duration::{parse_duration, unit_advice};
+use crate::core::store::ForgottenMark;
 use crate::core::wire::MAX_KEY_BYTES;
 use httparse::Header;
 use std::borrow::Cow;
@@ -204,9 +205,9 @@ impl<'a> Parameters<'a> {
         Ok(Self { query, is_encoded, unread, key_buffer })
     }
 
-    /// Checks the length of a key, and copies the key out of the head.
+    /// Checks a key, and copies it out of the head.
     pub fn own_key(&mut self, key: &str, max_bytes: usize) -> Result<String, Response> {
-        check_key_length(key, max_bytes)?;
+        check_key(key, max_bytes)?;
 
         let mut owned = std::mem::take(&mut self.key_buffer);
         key.clone_into(&mut owned);
@@ -318,15 +319,24 @@ pub fn invalid(reason: impl Display) -> Response {
 }
 
 pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Response> {
-    check_key_length(&key, max_bytes)?;
+    check_key(&key, max_bytes)?;
     Ok(key.into_owned())
 }
 
-/// Refuses a key longer than `max_bytes`, which is the configured limit for a write and the
-/// protocol's limit for anything else.
+/// Refuses the sidecar's own key, and a key longer than `max_bytes`. That is the configured limit
+/// for a write, and the protocol's limit for anything else.
 #[inline]
-fn check_key_length(key: &str, max_bytes: usize) -> Result<(), Response> {
+fn check_key(key: &str, max_bytes: usize) -> Result<(), Response> {
+    if ForgottenMark::has_key(key.as_bytes()) {
+        return Err(reserved_key());
+    }
     if key.len() <= max_bytes { Ok(()) } else { Err(key_too_long(key.len(), max_bytes)) }
+}
+
+#[cold]
+fn reserved_key() -> Response {
+    let key = ForgottenMark::KEY;
+    Response::problem(400, format_args!("the key {key:?} is reserved for the sidecar: use another"))
 }
 
 fn key_too_long(length: usize, max_bytes: usize) -> Response {

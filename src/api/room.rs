@@ -1,7 +1,7 @@
 //! The account of the map's room that a 507, the log, `check`, `du` and the status page all give:
 //! what takes the room, and which step frees some now.
 
-use crate::core::store::{Contact, Store, TtlSource, WallTime};
+use crate::core::store::{Contact, LimitedBy, Store, TtlSource, WallTime};
 use crate::text::encoding::{Sink, format_key_count};
 use crate::text::units::{readable_duration, readable_size};
 
@@ -15,20 +15,27 @@ const NOTABLE_DIVISOR: u64 = 10;
 
 /// The account, if the map is nearly full. That alone is no problem.
 pub fn describe_if_nearly_full(store: &Store, wall: WallTime) -> Option<String> {
-    let max_bytes = store.size().max_bytes;
-    let is_nearly_full = store.bytes() >= max_bytes - max_bytes / NOTABLE_DIVISOR;
+    let limit_bytes = store.write_limit().bytes;
+    let is_nearly_full = store.room_for_expiring_keys(limit_bytes) <= limit_bytes / NOTABLE_DIVISOR;
     is_nearly_full.then(|| describe(store, wall))
 }
 
 /// What takes the room.
 pub fn describe_use(store: &Store) -> String {
     let size = store.size();
+    let limit = store.write_limit();
+    let limit_name = match limit.cause {
+        LimitedBy::Setting => "MAX_STORE_BYTES",
+        LimitedBy::Memory => "what the container's memory limit holds",
+        LimitedBy::SmallestPod => "what the group's smallest pod takes",
+    };
+
     let plural = if store.tombstones() == 1 { "" } else { "s" };
     format!(
-        "the map takes {} % of MAX_STORE_BYTES ({}): {} for the values of {}, and {} for {} \
+        "the map takes {} % of {limit_name} ({}): {} for the values of {}, and {} for {} \
          tombstone{plural}",
-        store.bytes().saturating_mul(100) / size.max_bytes.max(1),
-        readable_size(size.max_bytes),
+        store.totals().bytes_under(limit.bytes).saturating_mul(100) / limit.bytes.max(1),
+        readable_size(limit.bytes),
         readable_size(size.value_bytes),
         format_key_count(store.live()),
         readable_size(size.tombstone_bytes),
@@ -38,22 +45,28 @@ pub fn describe_use(store: &Store) -> String {
 
 /// The account, in one line.
 pub fn describe(store: &Store, wall: WallTime) -> String {
-    let size = store.size();
-    let excess_bytes = store.bytes().saturating_sub(size.max_bytes);
-    let needed_bytes = excess_bytes + size.max_bytes / NOTABLE_DIVISOR;
+    let limit = store.write_limit();
+    let excess_bytes = store.totals().bytes_under(limit.bytes).saturating_sub(limit.bytes);
+    let needed_bytes = excess_bytes + limit.bytes / NOTABLE_DIVISOR;
     let mut text = describe_use(store) + "; to make room, ";
 
     let freeable_bytes = store.totals().freeable_bytes();
     if freeable_bytes >= needed_bytes {
         write!(text, "delete large values (up to {}), or ", readable_size(freeable_bytes));
     }
-    if size.tombstone_bytes >= needed_bytes {
+    if store.totals().tombstone_bytes >= needed_bytes {
         write_step_for_tombstones(&mut text, store, wall);
     } else if freeable_bytes < needed_bytes && store.bytes() >= needed_bytes {
         text += "delete keys and then ";
         write_step_for_tombstones(&mut text, store, wall);
     }
-    text + "raise MAX_STORE_BYTES and the memory limit (see gossip-sidecar sizing)"
+
+    let to_raise = match limit.cause {
+        LimitedBy::Setting => "MAX_STORE_BYTES and the memory limit",
+        LimitedBy::Memory => "the memory limit",
+        LimitedBy::SmallestPod => "MAX_STORE_BYTES and the memory limit, in the group's pods too",
+    };
+    text + "raise " + to_raise + " (see gossip-sidecar sizing)"
 }
 
 fn write_step_for_tombstones(text: &mut String, store: &Store, wall: WallTime) {

@@ -56,7 +56,7 @@ fn begin(out: &mut String, node: &Node, view: &View) {
         problems: &problems,
         keys: store.live(),
         bytes: store.bytes(),
-        max_bytes: node.config.max_store_bytes,
+        max_bytes: store.write_limit().bytes,
         tombstone_bytes: store.totals().tombstone_bytes,
         room: room.as_deref(),
     };

@@ -1,6 +1,7 @@
 //! Turns the user's settings into those of the core: makes the store and the gossip state with
 //! which either program starts.
 
+use super::memory::Memory;
 use crate::config::{Config, Host};
 use crate::core::gossip::{
     Discovery, Environment, GossipState, NameKind, NodeSettings, ReadyTimeout,
@@ -9,13 +10,15 @@ use crate::core::store::{Limits, Store};
 use crate::core::wire::is_cluster_name;
 use std::net::IpAddr;
 
-/// A store with the configured limits, for the process with this id.
-pub fn empty_store(config: &Config, id: u32) -> Store {
+/// A store with the limits of the settings and of the container, for the process with this id.
+pub fn empty_store(config: &Config, memory: &Memory, id: u32) -> Store {
     let limits = Limits {
         max_store_bytes: config.max_store_bytes,
         tombstone_ttl_ms: config.tombstone_ttl.as_millis() as u64,
     };
-    Store::new(id, fastrand::u64(..), limits)
+    let mut store = Store::new(id, fastrand::u64(..), limits);
+    store.limit_writes_to_memory(memory.affordable_quota());
+    store
 }
 
 /// The wait for the map with `READY_TIMEOUT=auto`, unless other pods may have the map.

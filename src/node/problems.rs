@@ -15,6 +15,7 @@ use crate::core::gossip::{
     CLOCK_WARNING_MS, ClockFault, FailureKind, GossipState, HoldCause, Member, Members,
 };
 use crate::sys::sync::lock;
+use crate::text::units::readable_size;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// A change that has been due for this long, and is not on disk, is a problem.
@@ -299,9 +300,14 @@ impl Inspection<'_> {
 
     fn memory_limit(&self) -> Option<Symptom> {
         let Shortage { limit_kib, needed_mib } = self.node.memory.shortage()?;
-        Some(Symptom::Problem(format!(
-            "the container has {limit_kib} KiB, and these settings need {needed_mib} MiB"
-        )))
+        let mut seen =
+            format!("the container has {limit_kib} KiB, and these settings need {needed_mib} MiB");
+
+        let quota_bytes = self.node.memory.affordable_quota();
+        if quota_bytes < self.node.config.max_store_bytes {
+            seen += &format!(", so writes stop at a map of {}", readable_size(quota_bytes));
+        }
+        Some(Symptom::Problem(seen))
     }
 
     fn connection_limit(&self) -> Option<Symptom> {

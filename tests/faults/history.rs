@@ -91,10 +91,9 @@ pub enum Kind {
     /// A write on condition that the key still has the known version.
     PutIf,
     Delete,
-    /// A deletion that found no entry. It has read that the key is absent, and may have left a
+    /// A deletion that found no value. It has read that the key is absent, and may have left a
     /// tombstone.
     DeleteAbsent,
-    /// A read; also a deletion that found a tombstone.
     Get,
     /// A blocking query: a read that waits for another version than the known one.
     Watch,

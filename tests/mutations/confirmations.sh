@@ -30,4 +30,6 @@ mutation "a replica counts without being asked" gossip/membership/confirmations.
     'process.fetched_call >= self.first_call' 'true' scenarios::confirmed_deletes
 mutation "the deletion needs no confirmation" gossip/membership/deletion.rs \
     $'= false;\n            self.revision = store.revision();' '= false;' scenarios::confirmed_deletes
+mutation "the tombstone of an absent key needs no confirmation" gossip/membership/deletion.rs \
+    $'fill(false);\n        self.revision = store.revision();' 'fill(false);' scenarios::confirmed_deletes
 mutation "a degraded pod confirms that a key is absent" gossip/membership/confirmations.rs ' && !self.needs_peer' '' scenarios::small_sites

@@ -19,6 +19,21 @@ mutation "deletions of expiring keys are dropped above the quota" store/map.rs \
     'None if record.is_ephemeral() && self.bytes() > self.limits.max_store_bytes => return Merged::Outdated, None => {}' exchange::full
 mutation "a DNS outage counts as being alone" gossip/membership/group.rs '&& !members.discovery.is_silent()' '' scenarios::lone_pods
 
+# Absent keys.
+mutation "an absent key gets no tombstone" store/map/absent.rs \
+    'if current.is_none() && key.len() > max_key_bytes {' 'if current.is_none() || key.len() > max_key_bytes {' scenarios::absent_keys
+mutation "an old tombstone stands for a new deletion" store/map/absent.rs \
+    'if current.is_none() && key.len() > max_key_bytes {' 'if current.is_some() || key.len() > max_key_bytes {' scenarios::absent_keys
+mutation "logouts use up the share" store/quota.rs \
+    'self.blind_bytes + cost <= share_bytes' 'self.tombstone_bytes + cost <= share_bytes' scenarios::absent_keys
+mutation "blind tombstones take the room of writes" store/quota.rs \
+    'reserve_bytes + self.bytes_beside(limit_bytes)' 'reserve_bytes' scenarios::absent_keys
+mutation "a value that replaces a blind tombstone leaves a lasting one" store/entry.rs \
+    '  EntryState::Blind => true,' 'EntryState::Blind => false,' scenarios::absent_keys
+mutation "a tombstone stays blind though it has found its value" store/map.rs \
+    'if record.is_blind() && !ours' 'if false && record.is_blind() && !ours' scenarios::absent_keys
+mutation "a deletion is forgotten without a mark" store/map/absent.rs 'if !is_due {' 'if !is_due || true {' scenarios::absent_keys
+
 # Absences that outlast the tombstones.
 mutation "an isolated node brings deleted keys back" exchange/isolation.rs '|| entry.is_tombstone() {' '|| true {' exchange::isolation
 mutation "a frozen process reads what waited in its sockets" gossip/lifecycle/isolation.rs \

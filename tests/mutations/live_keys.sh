@@ -36,3 +36,7 @@ mutation "an expiry by one clock alone is final" store/peer_clocks.rs \
     '!self.least_ahead_ms.is_some_and(is_close)' 'self.least_ahead_ms.is_some_and(is_close) && false' scenarios::mishaps
 mutation "an expiry travels as a deletion" wire/write.rs \
     'entry.tombstone_start() {' 'entry.tombstone_start().filter(|_| false) {' scenarios::expiry
+
+# A map that outgrows the memory of its pods gets them all killed.
+mutation "writes ignore the memory limit" store/quota.rs 'setting.min(memory).min(pod)' 'setting.min(memory.max(setting)).min(pod)' store::quota
+mutation "a guest writes more than a pod takes" gossip/store_upkeep.rs 'store.limit_writes_to_pods(bytes);' 'let _ = (store, bytes);' scenarios::full

@@ -1,8 +1,8 @@
 //! What a sidecar says about its map as a whole, in the headers of `/problems`.
 
 use crate::api::problems::{
-    CLUSTER_TIME_HEADER, FREE_BYTES_HEADER, FREE_LASTING_BYTES_HEADER, LINEAGE_HEADER,
-    NO_DEFAULTS_HEADER, TOMBSTONE_TTL_HEADER,
+    CLUSTER_TIME_HEADER, FORGOTTEN_DELETIONS_HEADER, FREE_BYTES_HEADER, FREE_LASTING_BYTES_HEADER,
+    LINEAGE_HEADER, NO_DEFAULTS_HEADER, TOMBSTONE_TTL_HEADER,
 };
 use crate::cli::client::ApiClient;
 use crate::cli::error::{CommandResult, failed};
@@ -22,6 +22,8 @@ pub struct MapState {
     /// How long ago the map began: when the group was installed, or after its last loss.
     pub age: Duration,
     pub tombstone_ttl: Duration,
+    /// Whether some deletion within that time has left no tombstone.
+    pub has_forgotten_deletions: bool,
     pub free_bytes: u64,
     /// The room if no key has a TTL. Such keys have a reserve that sessions cannot fill.
     pub free_lasting_bytes: u64,
@@ -44,6 +46,7 @@ impl MapState {
             clock,
             age: Duration::from_millis(clock.now().ms_apart_from(lineage.began_at())),
             tombstone_ttl: tombstone_ttl.unwrap_or_default(),
+            has_forgotten_deletions: response.header(FORGOTTEN_DELETIONS_HEADER).is_some(),
             free_bytes: number(FREE_BYTES_HEADER).unwrap_or_default(),
             free_lasting_bytes: number(FREE_LASTING_BYTES_HEADER).unwrap_or_default(),
         })

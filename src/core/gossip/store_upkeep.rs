@@ -1,5 +1,6 @@
 //! The changes to the store that follow from the membership list: whose clocks decide what has
-//! expired, whose tombstone TTL applies, and which tombstones need not wait for peers any more.
+//! expired, whose tombstone TTL applies, which tombstones need not wait for peers any more, and how
+//! much a guest may write.
 //!
 //! The store knows no members, and the table of members knows no store. The methods here read the
 //! table, and update the store.
@@ -76,6 +77,16 @@ impl GossipState {
     pub(super) fn apply_tombstone_ttl(&mut self, store: &mut Store, now_ms: u64) {
         let ttl_source = self.members.poll_ttl_source(store.expiry.own_ttl_ms(), now_ms);
         store.expiry.follow(ttl_source);
+    }
+
+    /// A guest may have far more room than the pods, which have to keep what it writes. While no
+    /// pod answers, the last known limit stays.
+    pub(super) fn limit_writes_of_guest(&self, store: &mut Store) {
+        if self.lifecycle.is_guest()
+            && let Some(bytes) = group::smallest_write_limit(&self.members)
+        {
+            store.limit_writes_to_pods(bytes);
+        }
     }
 
     /// Tells the store which of its tombstones need not wait for peers any more.

@@ -46,8 +46,12 @@ pub struct Compaction {
 
 impl Compaction {
     pub fn new(max_store_bytes: u64) -> Self {
-        let bytes_per_shard = max_store_bytes.div_ceil(SWEEPS_PER_QUOTA * SHARDS as u64).max(1);
+        let bytes_per_shard = bytes_per_shard(max_store_bytes);
         Self { bytes_per_shard, gap_bytes: [0; CLASSES], total_gap_bytes: 0, last_shard: 0 }
+    }
+
+    pub fn set_quota(&mut self, quota_bytes: u64) {
+        self.bytes_per_shard = bytes_per_shard(quota_bytes);
     }
 
     /// Records that an entry's allocation was freed. One with its own mapping leaves no gap.
@@ -93,6 +97,10 @@ impl Compaction {
         self.total_gap_bytes -= closed_bytes;
         closed_bytes
     }
+}
+
+fn bytes_per_shard(quota_bytes: u64) -> u64 {
+    quota_bytes.div_ceil(SWEEPS_PER_QUOTA * SHARDS as u64).max(1)
 }
 
 /// Numbers the sizes that count as alike, from 0 for the smallest.

@@ -205,7 +205,9 @@ impl DirtySet {
         let restore_could_revive_key = match entry.state() {
             EntryState::Lasting | EntryState::Expiring { .. } => true,
             // If the tombstone never reached the disk, the value that it replaced is still there.
-            EntryState::Deleted | EntryState::Expired { .. } => entry.is_dirty(),
+            EntryState::Deleted | EntryState::Expired { .. } | EntryState::Blind => {
+                entry.is_dirty()
+            }
             // These tombstones replace only values with a TTL, which expire by themselves.
             EntryState::EphemeralTombstone { .. } | EntryState::EarlyTombstone { .. } => {
                 hid_unexpired_value && entry.is_dirty()
@@ -549,6 +551,8 @@ fn is_short_lived(entry: &Entry, old: Option<&Entry>, now: Timestamp) -> bool {
             let is_renewal = old.value_expiry().is_some_and(|old_expiry| old_expiry <= expires_at);
             is_renewal && ttl_ms <= SHORT_RENEWAL_TTL_MS
         }
+        // Otherwise the files would collect more blind tombstones than their share.
+        Some(old) if old.is_blind() => false,
         _ => ttl_ms <= SHORT_NEW_TTL_MS,
     }
 }

@@ -27,7 +27,7 @@ pub struct Shards {
     /// The digest of all shards.
     root: Digest,
     totals: Totals,
-    compaction: Compaction,
+    pub(super) compaction: Compaction,
 }
 
 /// Changing.

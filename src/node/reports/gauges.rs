@@ -44,9 +44,9 @@ fn store_gauges(node: &Node) -> Vec<Gauge> {
              keep the keys sorted";
         "storeBytes", "store_bytes", store.bytes(),
             "size of the map in bytes, as MAX_STORE_BYTES counts it";
-        "maxStoreBytes", "store_max_bytes", node.config.max_store_bytes,
-            "size limit of the map in bytes (MAX_STORE_BYTES); a client's write that would \
-             exceed it gets 507";
+        "maxStoreBytes", "store_max_bytes", store.write_limit().bytes,
+            "size limit of the map in bytes: MAX_STORE_BYTES, or less if the memory limit or \
+             a guest's pods hold less; a client's write that would exceed it gets 507";
         "storeBytesCeiling", "store_ceiling_bytes", ceiling(node.config.max_store_bytes),
             "size in bytes up to which the map takes records from peers: 1.25 times \
              MAX_STORE_BYTES";

@@ -35,7 +35,7 @@ impl Loading {
     /// Call this before touching the volume. From now on, standing still counts as a stall.
     pub fn begin(&self, node: &Node) {
         let id = node.store().node();
-        let store = Some(empty_store(&node.config, id));
+        let store = Some(empty_store(&node.config, &node.memory, id));
         *lock(&self.state) =
             LoadingState { store, has_advanced: false, advanced_ms: node.uptime_ms() };
     }
@@ -63,7 +63,7 @@ impl Loading {
 
         let id = node.store().node();
         let empty = || {
-            let mut store = empty_store(&node.config, id);
+            let mut store = empty_store(&node.config, &node.memory, id);
             store.note_time(wall, uptime_ms);
             store
         };

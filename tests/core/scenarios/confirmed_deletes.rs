@@ -90,7 +90,7 @@ fn concurrent_deletes_share_calls_and_wait_for_no_timer() {
 }
 
 #[test]
-fn each_delete_of_a_key_that_nobody_has_asks_anew_and_writes_nothing() {
+fn each_delete_of_a_key_that_nobody_has_asks_anew_and_leaves_its_tombstone_everywhere() {
     for seed in seeds(10) {
         let mut simulator = quiet(with_seed(seed));
         for _ in 0..5 {
@@ -101,7 +101,7 @@ fn each_delete_of_a_key_that_nobody_has_asks_anew_and_writes_nothing() {
 
         assert_eq!(outcomes(&simulator), [5, 0, 0]);
         assert!(simulator.counters.longest_confirmation_us < 50_000, "a DELETE waited for a timer");
-        assert!(simulator.nodes.iter().all(|process| process.store.revision() == 0));
+        assert!(simulator.nodes.iter().all(|process| process.store.tombstones() == 1));
     }
 }
 
@@ -188,7 +188,7 @@ fn of_several_keys_each_is_deleted_only_once() {
     let mut store = Store::new(1, 1, Limits { max_store_bytes: 1_000, tombstone_ttl_ms: HOUR_MS });
     let members = Members::default();
     let keys = ["present", "late"].map(String::from);
-    let mut deletion = Deletion::new(&keys, AtLeast(1), &members, true);
+    let mut deletion = Deletion::new(&keys, usize::MAX, AtLeast(1), &members, true);
 
     for key in ["present", "present", "late"] {
         let _ = store.put(key, Vec::new(), None, WallTime::from_unix_ms(1));
@@ -212,15 +212,17 @@ fn a_full_node_cannot_fetch_but_can_be_fetched_from() {
         assert!(simulator.counters.refused > 0);
         assert_eq!(outcomes(&simulator), [0, 1, 0]);
 
+        // The full node gives its entries, but confirms no tombstone, as it confirms no write.
         simulator.delete_with_replicas(1, "absent", All);
-        simulator.run_for(SECOND_US);
-        assert_eq!(outcomes(&simulator), [1, 1, 0]);
+        simulator.run_for(30 * SECOND_US);
+        assert!(simulator.nodes[1].store.entry("absent").is_some());
+        assert_eq!(outcomes(&simulator), [0, 2, 0]);
 
         // A key that the full node has needs no fetch.
         simulator.put(0, "present", b"value");
         simulator.delete_with_replicas(0, "present", All);
         simulator.run_for(SECOND_US);
-        assert_eq!(outcomes(&simulator), [2, 1, 0]);
+        assert_eq!(outcomes(&simulator), [1, 2, 0]);
     }
 }
 
@@ -268,13 +270,13 @@ fn logouts(seed: u64, tally: &mut Tally) {
 
     for _ in 0..150 {
         let key = format!("login {}", draw.u32(..30));
-        if let Some(node) = draw_running(&simulator, &mut draw) {
+        if let Some(node) = simulator.draw_running(&mut draw) {
             let ttl_ms = draw.bool().then(|| draw.u64(100..60_000));
             simulator.put_for(node, &key, b"value", ttl_ms);
         }
         simulator.run_for(draw.u64(1..2 * simulator.settings.latency_us));
 
-        if let Some(node) = draw_running(&simulator, &mut draw) {
+        if let Some(node) = simulator.draw_running(&mut draw) {
             let replicas = Simulator::REPLICA_COUNTS[draw.usize(..Simulator::REPLICA_COUNTS.len())];
             simulator.delete_with_replicas(node, &key, replicas);
         }
@@ -295,11 +297,6 @@ fn logouts(seed: u64, tally: &mut Tally) {
         ("drained", counters.drained),
     ];
     add_counts(tally, counts);
-}
-
-fn draw_running(simulator: &Simulator, draw: &mut Rng) -> Option<usize> {
-    let is_running = |&node: &usize| simulator.nodes[node].frozen_until_us <= simulator.now_us();
-    draw.choice(simulator.live().filter(is_running).collect::<Vec<_>>())
 }
 
 fn draw_settings(seed: u64, draw: &mut Rng) -> Settings {

@@ -132,6 +132,7 @@ fn a_storm_of_writes_does_not_swamp_slow_processors() {
         simulator.run_for(2 * SECOND_US);
 
         simulator.settings.writes_a_second = 1_000.0;
+        simulator.settings.deletes = 0.0;
         simulator.start_writing();
         simulator.run_for(SECOND_US);
 

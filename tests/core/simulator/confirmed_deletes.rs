@@ -1,11 +1,12 @@
 //! DELETEs with `replicas`, and the invariant that *a confirmed DELETE wins*: with right clocks, it
-//! wins over every write that its replicas had before it began, whether it got 204 or 404.
+//! wins over every write that its replicas had before it began, whether it got 204 or 404. And its
+//! replicas hold its tombstone, unless it says that it was forgotten.
 
 use super::Simulator;
 use super::promises::REPLICAS_TIMEOUT_US;
 use gossip_sidecar::internals::core::gossip::ReplicaCount::{self, All, AtLeast, Ready};
 use gossip_sidecar::internals::core::gossip::{Deletion, Replication};
-use gossip_sidecar::internals::core::store::{Entry, UNOBSERVED, Version};
+use gossip_sidecar::internals::core::store::{Entry, Remembrance, UNOBSERVED, Version};
 use std::slice;
 
 /// How often the daemon resumes a waiting request that nobody has woken.
@@ -17,6 +18,8 @@ pub(super) struct DeleteRequest {
     deletion: Deletion,
     /// The values that the other nodes had under the key when the request began.
     values_before: Vec<ValueAtNode>,
+    /// The version of the request's own tombstone, once it has left one.
+    tombstone: Option<Version>,
     began_us: u64,
     resumed_us: u64,
 }
@@ -48,12 +51,14 @@ impl Simulator {
         let request = DeleteRequest {
             deletion: Deletion::new(
                 slice::from_ref(&key),
+                key.len(),
                 replicas,
                 &self.nodes[node].state.members,
                 self.nodes[node].has_map(),
             ),
             values_before: self.live().filter_map(|other| self.value_at(other, &key)).collect(),
             key,
+            tombstone: None,
             began_us: self.now_us,
             resumed_us: self.now_us,
         };
@@ -90,10 +95,9 @@ impl Simulator {
         let wall = self.note_time(node);
         let uptime_ms = self.uptime_ms(node);
         let key = request.key.clone();
+        let before = self.before_deletion(node, &key);
         let process = &mut self.nodes[node];
         let revision_before = process.store.revision();
-        let ephemeral = process.store.entry(&key).filter(|entry| entry.is_ephemeral());
-        let ephemeral_until = ephemeral.and_then(Entry::value_expiry);
         let had_value = process.store.has_stored_value(&key, wall);
 
         let step = request.deletion.advance(
@@ -105,8 +109,12 @@ impl Simulator {
             UNOBSERVED,
         );
         let has_written = process.store.revision() > revision_before;
-        assert!(had_value || !has_written, "node {node} has written for {key}, which it lacks");
-        let tombstone = process.version_of(&key).filter(|_| has_written);
+        let has_left_tombstone =
+            has_written && request.deletion.remembrance() == Remembrance::Remembered;
+        if has_left_tombstone {
+            assert_eq!(request.tombstone, None, "node {node} has deleted {key} twice");
+            request.tombstone = process.version_of(&key);
+        }
 
         let waited_us = self.now_us - request.began_us;
         let mut confirmed = None;
@@ -119,9 +127,9 @@ impl Simulator {
             Ok(false) | Err(_) => self.counters.deletes_unconfirmed += 1,
         }
 
-        if let Some(version) = tombstone {
-            self.counters.deletes_of_late_keys += u64::from(!had_key);
-            self.record_deletion(node, &key, version, ephemeral_until);
+        if has_written {
+            self.counters.deletes_of_late_keys += u64::from(had_value && !had_key);
+            self.record_deletion(node, &key, before);
         }
         match confirmed {
             Some(request) => self.check_delete_wins(node, &request),
@@ -129,10 +137,15 @@ impl Simulator {
         }
     }
 
-    /// Asserts that as many nodes as the client was told are rid of the value that they had.
+    /// Asserts that as many nodes as the client was told are rid of the value that they had, and
+    /// have the tombstone.
     fn check_delete_wins(&mut self, node: usize, request: &DeleteRequest) {
-        let DeleteRequest { key, values_before, .. } = request;
+        let DeleteRequest { key, values_before, tombstone, .. } = request;
+        let is_forgotten = request.deletion.remembrance() == Remembrance::Forgotten;
+        assert_eq!(tombstone.is_none(), is_forgotten, "node {node}, {key}");
+
         let counters = &mut self.counters;
+        counters.deletes_forgotten += u64::from(is_forgotten);
         counters.deletes_confirmed += 1;
         counters.longest_confirmation_us =
             counters.longest_confirmation_us.max(self.now_us - request.began_us);
@@ -143,7 +156,11 @@ impl Simulator {
         let survivors: Vec<&ValueAtNode> =
             values_before.iter().filter(|value| self.survives(key, value)).collect();
         let is_rid = |&other: &usize| survivors.iter().all(|value| value.node != other);
-        let mut rid: Vec<usize> = self.live().filter(is_rid).collect();
+        let has_tombstone = |&other: &usize| {
+            self.nodes[other].version_of(key) >= *tombstone
+                || tombstone.is_some_and(|version| self.oracle.was_forgotten(key, version))
+        };
+        let mut rid: Vec<usize> = self.live().filter(is_rid).filter(has_tombstone).collect();
         rid.push(node);
 
         match request.deletion.replication().wanted {

@@ -4,6 +4,7 @@ mod writes;
 mod merging;
 mod quota;
 mod tombstones;
+mod absent_keys;
 mod recent_updates;
 mod buckets;
 mod model;

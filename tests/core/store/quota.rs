@@ -4,7 +4,7 @@
 use super::{bytes, store_with_quota, visible_state};
 use crate::support::{NOW, WALL, assert_consistent, contents, tombstone, value};
 use gossip_sidecar::internals::core::store::{
-    ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, Merged, Put, UNOBSERVED, Version,
+    ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, LimitedBy, Merged, Put, UNOBSERVED, Version,
 };
 
 /// What a value of this length counts under a key of one byte. It counts at least as much as the
@@ -30,6 +30,25 @@ fn a_write_beyond_the_quota_changes_nothing() {
 
     let same_size = store.put("k", [1; 50].into(), None, WALL);
     assert!(matches!(same_size, Put::Replaced(_)));
+}
+
+#[test]
+fn a_small_memory_stops_writes_but_not_the_records_of_peers() {
+    let mut store = store_with_quota(100_000);
+    store.limit_writes_to_memory(cost(50));
+    assert_eq!(store.write_limit().cause, LimitedBy::Memory);
+
+    let pairs = vec![("k".to_owned(), vec![0; 51])];
+    assert_eq!(store.put("k", [0; 51].into(), None, WALL), Put::Full);
+    assert_eq!(store.put_all(pairs.clone(), None, WALL, UNOBSERVED), Err(Put::Full));
+    assert_eq!(store.backfill(pairs, None, WALL, UNOBSERVED), Err(Put::Full));
+    assert!(matches!(store.put("k", [0; 50].into(), None, WALL), Put::Created(_)));
+
+    let record = value("large", Version::new(NOW, 0, 9), &[0; 100_000]);
+    assert_eq!(store.merge(record, WALL), Merged::Taken);
+
+    store.limit_writes_to_memory(100_000);
+    assert_eq!(store.write_limit().cause, LimitedBy::Setting);
 }
 
 #[test]

@@ -221,7 +221,6 @@ fn add_findings(operation: &mut Operation, response: &Response) {
         operation.value = Some(String::from_utf8_lossy(&response.body).into_owned());
     }
     if operation.kind == Kind::Delete && response.status == 404 {
-        let has_found_tombstone = response.header("Tombstone").is_some();
-        operation.kind = if has_found_tombstone { Kind::Get } else { Kind::DeleteAbsent };
+        operation.kind = Kind::DeleteAbsent;
     }
 }

@@ -111,6 +111,12 @@ impl<'a> Writer<'a> {
         let key = shared_key(clients, random.usize(..SHARED_KEYS));
         let target = clients.any_target(random);
 
+        // This node may lack the key, or its latest value.
+        if random.u8(..10) == 0 {
+            clients.delete(target, &key);
+            return;
+        }
+
         let known_version = if random.bool() { clients.get(target, &key).version } else { None };
         if known_version.is_none() {
             clients.put(target, &key, &clients.unique_value());

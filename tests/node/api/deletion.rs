@@ -169,20 +169,59 @@ fn deleting_an_absent_key_leaves_one_tombstone_unless_it_is_conditional_or_too_l
 
     let second = node.request("DELETE", "/map/k", b"");
     assert_eq!((second.status, second.header("Tombstone")), (404, Some("true")));
-    assert_eq!((node.count("tombstones"), &node.stats()["digest"]), (1, &digest));
+    assert_eq!(node.count("tombstones"), 1);
+    assert_ne!(node.stats()["digest"], digest, "the tombstone is that of the second request");
 }
 
 #[test]
-fn deletions_of_keys_that_never_existed_take_at_most_a_sixteenth_of_the_map() {
+fn once_the_share_of_absent_keys_is_full_a_delete_succeeds_but_is_not_remembered() {
     let node = Node::alone(&[("MAX_STORE_BYTES", "64KiB")]);
+    node.wait_until_ready();
     let mut client = node.client();
-    for number in 0..2_000 {
-        assert_eq!(client.request("DELETE", &format!("/map/{number}"), &[], &[]).status, 404);
+    let mut delete = |target: &str| {
+        let response = client.request("DELETE", target, &[], &[]);
+        (response.status, response.header("Remembered") == Some("false"))
+    };
+
+    let outcomes: Vec<_> = (0..100).map(|number| delete(&format!("/map/{number:02}"))).collect();
+    let remembered = node.count("tombstones") as usize - 1;
+    assert_eq!(
+        outcomes,
+        [vec![(404, false); remembered], vec![(404, true); 100 - remembered]].concat()
+    );
+    assert!((3 * KIB..=4 * KIB).contains(&(node.count("storeBytes") as usize)));
+
+    for replicas in ["", "&replicas=all"] {
+        node.write("present", "value");
+        assert_eq!(delete(&format!("/map?k=present&k=absent{replicas}")), (204, true));
+        assert_eq!(delete(&format!("/map?k=absent{replicas}")), (404, true));
+        assert_eq!(delete(&format!("/map?k=present&k=00{replicas}")), (404, false));
     }
 
-    let taken = node.count("storeBytes") as usize;
-    assert!((3 * KIB..=4 * KIB).contains(&taken), "{taken}");
-    for number in 0..14 {
-        node.write(&format!("written-{number}"), vec![0; 4 * KIB]);
+    // With the overhead of its entry, and beside the tombstone of `present`, this fills the map.
+    node.write("large", vec![0; 64 * KIB - 101 - 143]);
+}
+
+#[test]
+fn no_client_can_name_the_key_of_the_mark() {
+    let node = Node::alone(&[("MAX_STORE_BYTES", "1KiB")]);
+    assert_eq!(node.request("DELETE", "/map/absent", b"").header("Remembered"), Some("false"));
+    let digest = node.stats()["digest"].clone();
+
+    let mut client = node.client();
+    for method in ["GET", "PUT", "DELETE"] {
+        for target in ["/map/%00forgotten", "/map?k=%00forgotten"] {
+            assert_refused(&client.request(method, target, &[], &[]), 400);
+        }
     }
+    for target in ["/map", "/restore"] {
+        assert_refused(&client.request("POST", target, &FORM, b"a=1&%00forgotten=1"), 400);
+    }
+    assert_refused(&client.request("POST", "/restore?k=%00forgotten", &[], b"1"), 400);
+    assert_refused(&client.get("/?key=%00forgotten"), 400);
+
+    assert_eq!(client.get("/keys").text(), "");
+    assert_eq!(client.request("DELETE", "/map?all=true", &[], &[]).text(), "0\n");
+    assert_eq!(node.stats()["digest"], digest);
+    node.write("\0forgotten too", "is a key like any other");
 }

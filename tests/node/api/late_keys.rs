@@ -73,9 +73,7 @@ fn keys_that_nobody_has_get_404_and_leave_one_tombstone() {
         assert_refused(&client.response(), 404);
     }
     for pod in [&node, &replica] {
-        eventually("it has the tombstone", || {
-            same((pod.count("keys"), pod.count("tombstones")), (0, 1))
-        });
+        assert_eq!((pod.count("keys"), pod.count("tombstones")), (0, 1));
     }
 
     let alone = Node::alone(&[]);

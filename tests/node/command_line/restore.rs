@@ -48,6 +48,26 @@ fn only_the_keys_that_the_map_lacks_are_written_and_each_other_is_counted() {
 }
 
 #[test]
+fn del_and_a_restore_on_any_pod_say_that_a_deletion_was_not_remembered() {
+    let cluster = Cluster::start(2, &[("MAX_STORE_BYTES", "16KiB")]);
+    let [first, second] = &cluster.nodes[..] else { unreachable!() };
+    let delete = |key: &str| {
+        let output = run_client(first, &["del", key, "--replicas", "all", "--wait", "1m"], b"");
+        assert!(output.status.success(), "{output:?}");
+        stderr(&output)
+    };
+
+    assert!(!delete("remembered").contains("can return"));
+    let said = stderr(&restore(second, &[], &(line("remembered", "old") + &line("a", "old"))));
+    assert!(said.contains("restored 1 key;") && !said.contains("can return"), "{said}");
+
+    let is_forgotten = |number: u32| delete(&format!("junk/{number}")).contains("can return");
+    assert!((0..20).any(is_forgotten));
+    let said = stderr(&restore(second, &[], &line("b", "old")));
+    assert!(said.contains("no room to remember") && said.contains("can return"), "{said}");
+}
+
+#[test]
 fn keys_that_expire_are_restored_on_request_unless_their_time_is_over() {
     let node = Node::alone(&[]);
     let backup = line_with("alive", "v", r#","ttl":"1h""#)

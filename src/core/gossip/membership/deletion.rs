@@ -1,50 +1,60 @@
 //! A DELETE with `replicas`, which must also remove a key that has not reached this node yet.
 //!
 //! A load balancer may send a PUT to one pod, and the DELETE that follows to another. A tombstone
-//! for each absent key would cure that, but the map has room for only a few of those. So the node
-//! fetches the replicas' entries, and deletes a key once the key has arrived. The request has
-//! succeeded when enough replicas
+//! alone would not cure that: the map may have no room for it, and the writer's clock may be ahead.
+//! So the request takes two steps:
 //!
-//! - have given us all their entries, in calls that began after the request, if a key is missing;
-//! - and hold our tombstones of the keys, if there are any.
+//! 1. While a key is missing, it fetches the replicas' entries, in calls that began after the
+//!    request, and deletes the keys that arrive. The others are absent, and get their tombstones
+//!    then. Any earlier, a tombstone would keep its key from arriving and being counted.
+//! 2. It waits until the replicas hold the tombstones.
 
 use super::confirmations::{ReplicaCount, Replication};
 use super::member::SyncPoint;
 use super::members::Members;
-use crate::core::store::{Observer, Put, Store, WallTime};
+use crate::core::store::{Observer, Put, Remembrance, Store, WallTime};
 
 /// A DELETE with `replicas` and without preconditions, from its arrival until its response.
 pub struct Deletion {
     wanted: ReplicaCount,
-    /// For each named key, whether the request has yet to find a value. A key is deleted only once,
-    /// so that a write which follows the deletion survives.
+    max_key_bytes: usize,
+    /// For each named key, whether the request has yet to delete it. A key is deleted only once, so
+    /// that a write which follows the deletion survives.
     is_missing: Vec<bool>,
     deleted: usize,
+    remembrance: Remembrance,
     /// Whether the node was degraded or full, so that a missing key may well exist elsewhere.
     may_lack_keys: bool,
     /// The number of the first call to begin after the request.
     first_call: u64,
-    /// The revision that the replicas must hold; 0 while no named key has had an entry here.
+    /// The revision that the replicas must hold; 0 while the request has deleted nothing.
     revision: u64,
-    /// A hash of the missing keys' entries as of `revision`; 0 if there are none.
-    tombstones_hash: u64,
 }
 
 impl Deletion {
-    pub fn new(keys: &[String], wanted: ReplicaCount, members: &Members, has_map: bool) -> Self {
+    /// See [`Store::delete_absent`] for `max_key_bytes`.
+    pub fn new(
+        keys: &[String],
+        max_key_bytes: usize,
+        wanted: ReplicaCount,
+        members: &Members,
+        has_map: bool,
+    ) -> Self {
         Self {
             wanted,
+            max_key_bytes,
             is_missing: vec![true; keys.len()],
             deleted: 0,
+            remembrance: Remembrance::default(),
             may_lack_keys: !has_map,
             first_call: members.next_call(),
             revision: 0,
-            tombstones_hash: 0,
         }
     }
 
-    /// Deletes those of the request's `keys` that have arrived, or none of them. Returns whether
-    /// the request has succeeded. If not, call this again once [`Self::replication`] is complete.
+    /// Deletes those of the request's `keys` that have arrived or are known to be absent, or none
+    /// of them. Returns whether the request has succeeded. If not, call this again once
+    /// [`Self::replication`] is complete.
     pub fn advance(
         &mut self,
         keys: &[String],
@@ -58,8 +68,10 @@ impl Deletion {
 
         if self.missing() > 0 {
             self.delete_arrived(keys, store, wall, observer)?;
-            self.follow_tombstones(keys, store);
             self.may_lack_keys |= store.is_full();
+        }
+        if self.missing() > 0 && self.replication().is_complete(members, uptime_ms) {
+            self.delete_absent(keys, store, wall, observer);
         }
         Ok(self.replication().is_complete(members, uptime_ms))
     }
@@ -85,18 +97,19 @@ impl Deletion {
         Ok(())
     }
 
-    /// A key may be missing because an earlier deletion has removed it here, and not yet at the
-    /// replicas. They must then confirm that deletion as if it were ours.
-    fn follow_tombstones(&mut self, keys: &[String], store: &Store) {
-        let missing_keys = keys.iter().zip(&self.is_missing).filter(|(_, is_missing)| **is_missing);
-        let tombstones = missing_keys.filter_map(|(key, _)| store.entry(key));
-        let hash = tombstones.map(|entry| entry.item().fingerprint()).fold(0, u64::wrapping_add);
+    fn delete_absent(
+        &mut self,
+        keys: &[String],
+        store: &mut Store,
+        wall: WallTime,
+        observer: Observer<'_>,
+    ) {
+        let missing = keys.iter().zip(&self.is_missing).filter(|(_, is_missing)| **is_missing);
+        let absent_keys: Vec<&String> = missing.map(|(key, _)| key).collect();
 
-        // Writes to other keys must not raise the revision, or a busy map would never be confirmed.
-        if hash != self.tombstones_hash {
-            self.tombstones_hash = hash;
-            self.revision = store.revision();
-        }
+        self.remembrance = store.delete_absent(&absent_keys, self.max_key_bytes, wall, observer);
+        self.is_missing.fill(false);
+        self.revision = store.revision();
     }
 
     /// What the request waits for.
@@ -108,13 +121,17 @@ impl Deletion {
         Replication { wanted: self.wanted, sync_point, needs_peer }
     }
 
-    /// How many keys the request has deleted.
+    /// How many values the request has deleted.
     pub fn deleted(&self) -> usize {
         self.deleted
     }
 
-    /// How many of the named keys have had no value here so far.
+    /// How many of the named keys the replicas may still bring.
     pub fn missing(&self) -> usize {
         self.is_missing.iter().filter(|is_missing| **is_missing).count()
+    }
+
+    pub fn remembrance(&self) -> Remembrance {
+        self.remembrance
     }
 }

@@ -126,9 +126,9 @@ pub fn refused_at_ms(members: &Members) -> Option<u64> {
     members.all().iter().filter_map(|member| member.health.refused_at_ms()).max()
 }
 
-/// The lowest `MAX_STORE_BYTES` that a staying pod of the group has stated.
-pub fn smallest_store_limit(members: &Members) -> Option<u64> {
-    members.listed().filter_map(|member| member.staying_process()?.max_store_bytes).min()
+/// The lowest write limit that a staying pod of the group has stated.
+pub fn smallest_write_limit(members: &Members) -> Option<u64> {
+    members.all().iter().filter_map(|member| member.staying_process()?.write_limit_bytes).min()
 }
 
 /// A pod whose limit is larger than this node's, and whose values do not fit here.

@@ -98,7 +98,7 @@ impl Store {
         }
     }
 
-    /// Replaces this empty store with one read from disk. Defaults and watchers stay.
+    /// Replaces this empty store with one read from disk. Defaults, watchers and limits stay.
     pub(in crate::core) fn adopt(&mut self, mut restored: Self, save_interval: SaveInterval) {
         // A write may come before the saver exists, and must be saved too.
         restored.dirty.track(save_interval);
@@ -110,5 +110,7 @@ impl Store {
         let empty = std::mem::replace(self, restored);
         self.defaults = empty.defaults;
         self.changes = empty.changes;
+        self.limit_writes_to_memory(empty.outer_limits.memory_bytes);
+        self.limit_writes_to_pods(empty.outer_limits.smallest_pod_bytes);
     }
 }

@@ -90,8 +90,8 @@ impl Group<'_> {
         self.pods.push(node);
     }
 
-    /// Neither codes that are rewritten with the time that they have left, nor DELETEs of absent
-    /// keys, leave anything behind. A code that is written over a lasting value does.
+    /// Codes that are rewritten with the time that they have left leave nothing behind. A code that
+    /// is written over a lasting value does.
     pub(super) fn rewrite_codes(&mut self) {
         let node = self.any_pod();
         let lasting = self.write(node, 1, None).expect("there is room");
@@ -101,7 +101,6 @@ impl Group<'_> {
         for key in codes.iter().chain([&lasting]) {
             let node = self.any_pod();
             self.simulator.put_for(node, key, b"used", Some(1_000));
-            self.simulator.delete(node, "absent");
             self.live.remove(key);
         }
         self.run_for_ms(1_000 + EPHEMERAL_GRACE_MS + 2_000);
