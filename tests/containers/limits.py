@@ -7,10 +7,10 @@ import re
 import tempfile
 from pathlib import Path
 
-from harness.report import check, eventually
+from harness.report import check, eventually, same
 from harness.sidecar import Sidecar
 from harness.wait import until, until_same
-from pod import IMAGE, KEY_FILE, docker, group, lone_pod
+from pod import IMAGE, KEY_FILE, docker, group, guest_of, lone_pod
 
 MIB_VALUE = os.urandom(1 << 20)
 
@@ -78,6 +78,25 @@ def test_full_maps_meet():
 
         eventually("full maps meet: not all fits, and some pod says so", lambda: any(pod.stat("full") for pod in pods))
         check_survival("full maps meet", pods, 63)
+
+
+def test_a_map_larger_than_the_memory():
+    """Only the size was raised, and the last pod is a guest with room for all of it. Then a pod is resized in place."""
+    with group(2, "--env=MAX_STORE_BYTES=64MiB") as pods:
+        first, second = pods
+        first.put("flag", "on")
+        with guest_of(pods, *with_quota("64MiB")) as guest:
+            check(guest.fill(lambda number: f"guest/{number}", 1000) == 507, "larger than the memory: a guest's writes stop")
+        check(first.fill(str, 1000) == 507, "larger than the memory: so do a pod's")
+
+        _, reason = first.request("PUT", "/map/large", MIB_VALUE)
+        check(b"raise the memory limit" in reason, "larger than the memory: the 507 names the limit", reason)
+        check(b"writes stop at" in first.get("/problems"), "larger than the memory: so does the problem")
+        check_survival("larger than the memory", pods, 10_000)
+        same("larger than the memory: the flag is there", second.get("/map/flag"), b"on")
+
+        docker("update", "--memory=64m", "--memory-swap=64m", first.name)
+        eventually("larger than the memory: a higher limit makes room", lambda: first.status("PUT", "/map/large", MIB_VALUE) == 201)
 
 
 def test_forty_pods_confirm():

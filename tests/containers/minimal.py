@@ -45,6 +45,17 @@ def test_three_minimal_pods():
         same("minimal: it has handed its write over", first.get("/map/last"), b"words")
 
 
+def test_minimal_pods_with_a_map_larger_than_the_memory():
+    with group_with_key(2, "--env=MAX_STORE_BYTES=64MiB") as pods:
+        pod, peer = pods
+        taken = next(n for n in range(640) if pod.status("PUT", f"/map/{n}", LARGE[:100_000]) != 201)
+        status, reason = pod.request("PUT", "/map/large", LARGE)
+        check(status == 507 and b"raise the memory limit" in reason, f"minimal: writes stop at its memory, after {taken}", reason)
+
+        eventually("minimal: the peer has that map", lambda: all(peer.status("GET", f"/map/{n}") == 200 for n in range(taken)))
+        check(taken > 100 and all(it.has_survived() for it in pods), "minimal: both survive it", pod.log())
+
+
 def test_minimal_pods_hold_a_crowd():
     with group_with_key(2) as pods:
         pod, peer = pods

@@ -59,17 +59,28 @@ def group(size, *flags, image=IMAGE):
     with contextlib.ExitStack() as running:
         pods = []
         for ip in ips:
-            settings = {"SERVICE_DNS_NAME": ",".join(ips), "CLIENT_BIND": ip, "PEER_BIND": ip, "METRICS_BIND": f"{ip}:46748"}
-            environment = [f"--env={name}={value}" for name, value in settings.items()]
-            network = f"container:{pods[0].name}" if pods else "none"
-
-            pod = Pod(*environment, *flags, ip=ip, network=network, image=image)
+            pod = pod_at(ip, ips, pods[0] if pods else None, *flags, image=image)
             running.enter_context(pod.started())
             pods.append(pod)
 
         for pod in pods:
             pod.wait_until_ready()
         yield pods
+
+
+@contextlib.contextmanager
+def guest_of(pods, *flags):
+    guest = pod_at("127.0.1.1", [pod.ip for pod in pods], pods[0], "--env=GUEST=true", "--env=READY_DNS_NAME=", *flags)
+    with guest.started():
+        guest.wait_until_ready()
+        yield guest
+
+
+def pod_at(ip, listed_ips, owner_of_network, *flags, image=IMAGE):
+    settings = {"SERVICE_DNS_NAME": ",".join(listed_ips), "CLIENT_BIND": ip, "PEER_BIND": ip, "METRICS_BIND": f"{ip}:46748"}
+    environment = [f"--env={name}={value}" for name, value in settings.items()]
+    network = f"container:{owner_of_network.name}" if owner_of_network else "none"
+    return Pod(*environment, *flags, ip=ip, network=network, image=image)
 
 
 @contextlib.contextmanager

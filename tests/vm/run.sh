@@ -78,6 +78,10 @@ done
 if [[ forty-pods =~ $pattern && ($pattern != . || $seconds -ge $long_run_seconds) ]]; then
     boot forty-pods -t 3600 env HTTP_THREADS=4 guest forty-pods
 fi
+if [[ oversized-map =~ $pattern ]]; then
+    new_disk
+    boot oversized-map -d "$disk" env HTTP_THREADS=4 guest oversized-map
+fi
 [[ ! power-cuts =~ $pattern ]] || power_cuts
 [[ ! mirror =~ $pattern ]] || many_files
 [[ ! nfs =~ $pattern ]] || boot nfs -t $((900 + seconds)) guest nfs $((1 + seconds / 60))

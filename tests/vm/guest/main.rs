@@ -31,6 +31,7 @@ fn main() {
         ["enter", ref arguments @ ..] => sidecar::enter_container(arguments),
         ["bad-habits", seconds] => habits::all_at_once(Duration::from_secs(number(seconds))),
         ["forty-pods"] => large_group::confirmed_writes(),
+        ["oversized-map"] => memory::oversized_map(),
         ["mirror", limit_mib] => mirror::many_keys(number(limit_mib)),
         ["nfs", outages] => nfs::outages(number(outages) as usize),
         ["restore", cuts] => drop(power::restore(number(cuts))),

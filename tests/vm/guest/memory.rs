@@ -2,13 +2,13 @@
 //! of its sockets, so clients can make it use memory that its process never allocates.
 
 use crate::checks::{check, eventually, tally};
-use crate::http::{CLIENT_PORT, Careless, Client, Fate, Transport, ask, feed, get, put};
+use crate::http::{CLIENT_PORT, Careless, Client, Fate, Transport, ask, ask_at, feed, get, put};
 use crate::peers::Group;
 use crate::sidecar::{
     MIB, Sidecar, command, limit_processor, manifest_limit_bytes, metric, problems, set_limit,
     socket_bytes, time_throttled,
 };
-use crate::witnesses;
+use crate::{power, witnesses};
 use std::sync::Barrier;
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
@@ -218,6 +218,25 @@ fn waiting_clients() {
 
     let threads = [threads_before, threads_meanwhile, sidecar.threads()];
     check(threads == [threads_before; 3], format!("the number of threads stays: {threads:?}"));
+}
+
+/// `MAX_STORE_BYTES` was raised, and the memory limit forgotten. This case needs a disk.
+pub fn oversized_map() {
+    power::mount_volume();
+    let flags = ["--max-store-bytes", "64MiB", "--snapshot-file", power::SNAPSHOT_FILE];
+    let _sidecar = Sidecar::start(manifest_limit_bytes(), Group::ROOMY, &flags).filled();
+
+    let refusal = ask(&put("one-more", &"v".repeat(MIB)));
+    let names_limit = refusal.status == 507 && refusal.text().contains("raise the memory limit");
+    check(names_limit, format!("writes stop at {} KiB", metric("store_bytes") / 1024));
+
+    let clients = WaitingClients::open(metric("blocked_requests_max") - 100);
+    check_uploads(20, "1MiB", Group::ROOMY);
+    check(eventually(|| metric("unsaved_seconds") == 0), "the map is saved");
+
+    let peer_port = Group::ROOMY.client_ports().next().unwrap();
+    assert_eq!(ask_at(peer_port, &put("awaited", "come")).unwrap().status, 201);
+    clients.check_heard("come");
 }
 
 /// Blocking queries and feeds that wait for the key `awaited`.

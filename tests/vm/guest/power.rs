@@ -13,6 +13,8 @@ use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::Duration;
 
+pub const SNAPSHOT_FILE: &str = "/data/volume/map";
+
 const KEYS_A_BOOT: usize = 20;
 
 /// What `deploy/snapshots` adds to the memory limit.
@@ -21,14 +23,17 @@ const SNAPSHOT_MEMORY_BYTES: usize = 2 * MIB;
 /// Too long for a file system to keep in the inode, which another file's sync may write out.
 const UNSYNCED: &[u8] = &[b'u'; 64 * 1024];
 
-/// Starts the sidecar from a disk that has been through so many cuts.
-pub fn restore(cuts: u64) -> Sidecar {
+pub fn mount_volume() {
     let script = "mount -t ext4 /dev/vda /data && mkdir -p -m 777 /data/volume && sync";
     assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
+}
+
+/// Starts the sidecar from a disk that has been through so many cuts.
+pub fn restore(cuts: u64) -> Sidecar {
+    mount_volume();
 
     let limit_bytes = manifest_limit_bytes() + SNAPSHOT_MEMORY_BYTES;
-    let sidecar =
-        Sidecar::start(limit_bytes, Group::ALONE, &["--snapshot-file", "/data/volume/map"]);
+    let sidecar = Sidecar::start(limit_bytes, Group::ALONE, &["--snapshot-file", SNAPSHOT_FILE]);
     if cuts > 0 {
         check_restored(cuts);
     }
