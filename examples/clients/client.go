@@ -18,6 +18,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -172,7 +173,10 @@ func (c *Client) Put(ctx context.Context, key, value string, options *Options) (
 
 // Delete returns whether the key was there. After a 504 the key may be left: call again.
 func (c *Client) Delete(ctx context.Context, key string, options *Options) (found bool, err error) {
-	_, _, err = c.doKey(ctx, "DELETE", key, "", options)
+	header, _, err := c.doKey(ctx, "DELETE", key, "", options)
+	if header.Get("Remembered") == "false" {
+		warnOfForgottenDeletion()
+	}
 	if StatusOf(err) == http.StatusNotFound {
 		return false, nil
 	}
@@ -738,6 +742,15 @@ func (v *jsonValue) UnmarshalJSON(text []byte) error {
 	err := json.Unmarshal(text, &binary)
 	*v = jsonValue(binary.Base64)
 	return err
+}
+
+// The minute since 1970 in which a forgotten deletion was last logged. Junk logouts must not flood the log.
+var warnedInMinute atomic.Int64
+
+func warnOfForgottenDeletion() {
+	if minute := time.Now().Unix() / 60; warnedInMinute.Swap(minute) != minute {
+		log.Print("the map has no room to remember the deletion of an absent key, which can return from a backup or a node that is off")
+	}
 }
 
 // duration rounds up to whole milliseconds.

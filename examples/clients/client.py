@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import encodings.idna  # noqa: F401 - else the first connection imports this, and a fork at that moment leaves the import locked
 import enum
+import functools
 import inspect
 import json
 import logging
@@ -38,6 +39,10 @@ _CATCH_UP_S = 3
 # The sidecar closes idle connections after 75 s, and a write must not race that.
 _MAX_IDLE_S = 30
 _MAX_IDLE_CONNECTIONS = 64
+
+_FORGOTTEN_DELETION = (
+    "the map has no room to remember the deletion of an absent key, which can return from a backup or a node that is off"
+)
 
 _BYTE_ORDER_MARK = "\ufeff"
 # Is sent in place of a token that no header can hold, since an error of http.client would quote that token. The sidecar answers 401.
@@ -88,8 +93,8 @@ class Client:
 
     def entry(self, key: str | int, *, wait: float | None = None) -> Entry | None:
         """Like `get`, but with the value's bytes and ETag."""
-        response = self._transport.request_if_present("GET", key, wait=wait)
-        return Entry(response.body, response.headers["ETag"]) if response else None
+        response = self._transport.request_key_or_absence("GET", key, wait=wait)
+        return None if response.status == 404 else Entry(response.body, response.headers["ETag"])
 
     def entries(self, prefix: str) -> dict[str, Entry]:
         """All keys that begin with the prefix."""
@@ -122,7 +127,10 @@ class Client:
     def delete(self, key: str | int, *, replicas: int | str | None = None, wait: float | None = None, if_match: str | None = None) -> bool:
         """Returns whether the key was there. The options are those of `put`, but after a 504 the key may be left: call again."""
         query = {"replicas": replicas}
-        return self._transport.request_if_present("DELETE", key, query=query, headers={"If-Match": if_match}, wait=wait) is not None
+        response = self._transport.request_key_or_absence("DELETE", key, query=query, headers={"If-Match": if_match}, wait=wait)
+        if response.headers["Remembered"] == "false":
+            _warn_of_forgotten_deletion(minute=int(time.monotonic() // 60))
+        return response.status != 404
 
     def follow(self, prefix: str, on_change: Callable[[str, Entry | None], object] | None = None,
                on_error: Callable[[Exception], object] | None = None) -> LiveCopy:
@@ -424,6 +432,7 @@ class LiveCopy:
 
 
 class _Response(NamedTuple):
+    status: int
     headers: HTTPMessage
     body: bytes
 
@@ -444,17 +453,13 @@ class _Transport:
         """Connections cannot be pickled, as multiprocessing does with a client."""
         return _Transport, (self.address, self.token, self._timeout)
 
-    def request_if_present(self, method: str, key: str | int, **options: Any) -> _Response | None:
-        try:
-            return self.request_key(method, key, **options)
-        except SidecarError as error:
-            if error.status != 404:
-                raise
+    def request_key_or_absence(self, method: str, key: str | int, **options: Any) -> _Response:
+        response = self.request_key(method, key, may_be_absent=True, **options)
 
-            # A wrong path gives 404 too, and so may any other server.
-            if not error.reason.startswith("none of these keys is present"):
-                self._check_address()
-            return None
+        # A wrong path gives 404 too, and so may any other server.
+        if response.status == 404 and not response.body.startswith(b"none of these keys is present"):
+            self._check_address()
+        return response
 
     def request_key(self, method: str, key: str | int, **options: Any) -> _Response:
         path = "/map/" + quote(_key_text(key), safe="")
@@ -524,7 +529,7 @@ class _Transport:
 
         if response.status >= 300 and not (may_be_absent and response.status == 404):
             raise _refusal(response.status, body)
-        return _Response(response.headers, body)
+        return _Response(response.status, response.headers, body)
 
     def _send(self, connection: _Connection, method: str, path: str, *, query: dict[str, Any] | None = None,
               headers: dict[str, Any] | None = None, body: bytes | None = None, wait: float | None = None) -> HTTPResponse:
@@ -629,6 +634,12 @@ def _without_none(fields: dict[str, Any]) -> dict[str, Any]:
 def _entry_of(record: dict[str, Any]) -> Entry:
     value = record["value"]
     return Entry(value.encode() if isinstance(value, str) else base64.b64decode(value["base64"]), f'"{record["version"]}"')
+
+
+@functools.lru_cache(maxsize=1)
+def _warn_of_forgotten_deletion(minute: int) -> None:
+    """The cache skips all but the first call in each minute, since junk logouts must not flood the log."""
+    logging.getLogger(__name__).warning(_FORGOTTEN_DELETION)
 
 
 def _log(error: Exception) -> None:

@@ -76,16 +76,18 @@ sidecar_request() {
 
         # In this locale, a character is a byte.
         local LC_ALL=C response
-        response=$(curl "${options[@]}" --request "$1" "${@:3}" --write-out ' %{size_download} %{http_code}' "${url%/}/map/$2") || return 2
+        options+=(--request "$1" "${@:3}" --write-out ' %header{remembered} %{size_download} %{http_code}')
+        response=$(curl "${options[@]}" "${url%/}/map/$2") || return 2
 
         status=${response: -3}
-        body=${response% * ???}
+        body=${response% * * ???}
+        [[ ${response:${#body}} != ' false '* ]] || echo "the map has no room to remember the deletion of an absent key, which can return" >&2
 
         # With an option such as -o or --include, curl prints nothing or the headers, so the sizes cannot be compared.
         [[ $# -gt 2 && (-z $body || $body == HTTP/*) ]] && return
 
-        local size=${response:${#body}+1}
-        [ ${#body} -ge "${size% *}" ] || sidecar_fail "the value is not text: bash cannot hold its NUL bytes"
+        local size=${response% ???}
+        [ ${#body} -ge "${size##* }" ] || sidecar_fail "the value is not text: bash cannot hold its NUL bytes"
     }
 
     sidecar_fail() {

@@ -19,6 +19,7 @@ def answer_to(call, key, hex=""):
 
     is_there = done.returncode == 0
     if done.returncode in (0, 1):
+        print(done.stderr.decode(), end="", file=sys.stderr, flush=True)
         value = done.stdout.decode() if is_there else None
         return {"result": value if call == "get" else is_there}
 

@@ -314,6 +314,15 @@ def keys_are_written_read_and_deleted(stage):
     assert_same(client.log.read_text(), "")
 
 
+@scenario(languages=WITH_SHELL, over_socket=False)
+def a_deletion_that_is_not_remembered_succeeds_with_a_warning(stage):
+    client, _ = stage.client_and_sidecars(1, MAX_STORE_BYTES="16KiB")
+    assert_same((client.call("delete", "remembered"), client.log.read_text()), (False, ""))
+
+    assert_same({client.call("delete", f"junk-{number}") for number in range(10)}, {False})
+    until_same(lambda: "no room to remember" in client.log.read_text(), True)
+
+
 @scenario
 def any_key_and_any_value_survive(stage):
     client, sidecar = stage.client_and_sidecars(1)
