@@ -11,6 +11,7 @@ resources:
 components:
   - ../sidecar
   - ../budget
+transformers: [../check-rollouts]
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

@@ -60,7 +60,7 @@ class User:
         file.write_text(file.read_text().replace(old, new))
 
     def add_component(self, name):
-        self.replace(COMPONENTS, "images:", f"  - ../gossip-sidecar/deploy/{name}\nimages:")
+        self.replace(COMPONENTS, "transformers:", f"  - ../gossip-sidecar/deploy/{name}\ntransformers:")
 
     def add_template(self, text):
         (self.folder / "my-shop/templates/added.yaml").write_text(text)
@@ -152,7 +152,9 @@ def test_stateful_set(user):
     for name in ["my-shop/templates/workloads.yaml", ROLES]:
         user.replace(name, "kind: Deployment", "kind: StatefulSet")
     user.replace(COMPONENTS, "deploy/sidecar", "deploy/statefulset/sidecar")
+    user.check_refusal("a StatefulSet of one fails Helm", "every rollout loses the map")
 
+    user.add_component("snapshots/claim")
     user.same("StatefulSets take their own component", settings_of(user.render()["StatefulSet my-shop-worker"])["CLUSTER"], "my-shop")
 
 

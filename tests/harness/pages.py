@@ -28,3 +28,6 @@ def inline_code(page, words):
 
 
 CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, ONE_NODE_INSTALL = (it for it in blocks("docs/INSTALL.md") if it.startswith("resources:"))
+
+# As docs/PLATFORMS.md says for nodes that cannot have folders.
+UNTOUCHED_NODES_INSTALL = re.sub(r"(?m)^(.*/)snapshots/node$", r"\1tolerate-outages\n\1snapshots", SEVERAL_NODES_INSTALL)

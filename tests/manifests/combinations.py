@@ -33,7 +33,7 @@ from harness.report import check, run_tests, same, suite, tests_in
 
 BINARY = sys.argv[1]
 APPLICATION = yaml.safe_load((ROOT / "deploy/example/deployment.yaml").read_text())
-APPLICATION["metadata"]["labels"] = {"gossip-sidecar/role": "main"}
+APPLICATION["metadata"] |= {"namespace": "shop", "labels": {"gossip-sidecar/role": "main"}}
 
 KUSTOMIZATIONS = [it for page in PAGES for it in blocks(page, "yaml") if re.search(r"deploy/sidecar\n(.*\n)*images:", it)]
 PATCHES = [it for it in patch_blocks() if "kind: DaemonSet" not in it]
@@ -97,10 +97,9 @@ def test_a_patch_under_another_key_fails():
 
 def test_patches_take_effect_together():
     """Together, the patches change exactly what each changes alone. If two set one field, the last wins."""
-    switched_off = SEVERAL_NODES_INSTALL.replace("deploy/snapshots", "deploy/snapshots/node")
     effective = set()
 
-    for kustomization in [*KUSTOMIZATIONS, switched_off]:
+    for kustomization in KUSTOMIZATIONS:
         plain = fields(render(kustomization))
         effects = {patch: changes(plain, fields(render(kustomization, patch))) for patch in PATCHES}
         effective |= {patch for patch in PATCHES if effects[patch]}

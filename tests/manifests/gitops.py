@@ -49,7 +49,7 @@ def nested(document, install=NESTED, **fields):
 
 
 def with_claim(install):
-    return install.replace("images:", "  - ../../gossip-sidecar/deploy/snapshots/claim\nimages:")
+    return install.replace("transformers:", "  - ../../gossip-sidecar/deploy/snapshots/claim\ntransformers:")
 
 
 def of_kind(kind, objects):
@@ -152,6 +152,12 @@ def test_a_controllers_patches_run_after_the_components():
     pod = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "site"}}]}
     by_name = {"kind": "Deployment", "metadata": {"name": "any"}, "spec": {"template": {"spec": pod}}}
     same("a patch by name hits its volume", claims_after(by_name), {"uploads": "uploads", "data": "site"})
+
+
+def test_a_controllers_patch_cannot_make_rollouts_lose_the_map():
+    patch = {"target": {"kind": "Deployment"}, "patch": "{kind: any, metadata: {name: any}, spec: {strategy: {type: Recreate}}}"}
+    with repository(nested(workload(name="my-shop"), NESTED + yaml.safe_dump([patch]))) as top:
+        check_refusal("Recreate", attempt(*KUSTOMIZE, top / "apps/my-shop"), "every rollout loses the map")
 
 
 def test_the_empty_list_of_patches_can_go():

@@ -263,7 +263,7 @@ def test_documented_patches_apply_to_every_kind():
 
 def test_the_components_come_from_a_git_url():
     [(remote, rest)] = re.findall(r"`(https://\S+\.git)(//\S+)`", (ROOT / "docs/HELM.md").read_text())
-    components = ["only-labelled", *re.findall(r"/deploy/(\S+)", CLUSTER_INSTALL)]
+    components = ["only-labelled", *re.findall(r"  - \S+/deploy/(\S+)", CLUSTER_INSTALL)]
     given = workload(labels={"gossip-sidecar/role": "main"})
 
     # The project may be an unpacked archive, so the test makes its own repository.

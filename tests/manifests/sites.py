@@ -6,6 +6,7 @@ The last line is the verdict: "sites: N passed, N failed".
 
 import re
 
+import yaml
 from application import check_refusal, shop
 from harness import ROOT
 from harness.manifests import (
@@ -15,11 +16,10 @@ from harness.manifests import (
     render_install,
     try_to_install,
 )
-from harness.pages import ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, block
+from harness.pages import CLUSTER_INSTALL, ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL, block
 from harness.report import check, run_tests, same, suite, tests_in
 
-SWITCHED_OFF = SEVERAL_NODES_INSTALL.replace("deploy/snapshots", "deploy/snapshots/node")
-SITES = {"several nodes": SEVERAL_NODES_INSTALL, "one node": ONE_NODE_INSTALL, "switched off": SWITCHED_OFF}
+SITES = {"several nodes": SEVERAL_NODES_INSTALL, "one node": ONE_NODE_INSTALL, "untouched nodes": UNTOUCHED_NODES_INSTALL}
 
 UNLIMITED_TOLERATIONS = [
     {"key": f"node.kubernetes.io/{taint}", "operator": "Exists", "effect": "NoExecute"} for taint in ["not-ready", "unreachable"]
@@ -65,8 +65,8 @@ def test_unlimited_tolerations_precede_the_applications_own():
     """Kubernetes goes by the first toleration that matches a taint."""
     for prefix in ["", "prod-"]:
         for own in [{}, {"tolerations": None}, {"tolerations": []}, {"tolerations": OWN_TOLERATIONS}]:
-            found = render_pod_spec(SEVERAL_NODES_INSTALL, prefix, **own)["tolerations"]
-            same(f"several nodes, prefix {prefix!r}, with {own}", found, UNLIMITED_TOLERATIONS + (own.get("tolerations") or []))
+            found = render_pod_spec(UNTOUCHED_NODES_INSTALL, prefix, **own)["tolerations"]
+            same(f"untouched nodes, prefix {prefix!r}, with {own}", found, UNLIMITED_TOLERATIONS + (own.get("tolerations") or []))
 
 
 def test_fs_group_is_set_only_if_the_application_has_none():
@@ -80,7 +80,8 @@ def test_fs_group_is_set_only_if_the_application_has_none():
 
 
 def test_each_site_leaves_alone_what_only_the_other_needs():
-    same("one node: the tolerations stay", render_pod_spec(ONE_NODE_INSTALL, tolerations=OWN_TOLERATIONS)["tolerations"], OWN_TOLERATIONS)
+    for site in ["one node", "several nodes"]:
+        same(f"{site}: the tolerations stay", render_pod_spec(SITES[site], tolerations=OWN_TOLERATIONS)["tolerations"], OWN_TOLERATIONS)
 
     own = {"fsGroup": 2000}
     same("several nodes: the securityContext stays", render_pod_spec(SEVERAL_NODES_INSTALL, securityContext=own)["securityContext"], own)
@@ -124,7 +125,7 @@ def test_no_two_groups_share_a_folder():
     # The last two would have one name if hyphens joined its parts.
     groups = [("shop", "my-shop"), ("2024", "my-shop"), ("shop", "cart"), ("a-b", "c"), ("a", "b-c")]
     for namespace, name in groups:
-        objects = render(without_line(SWITCHED_OFF, "replicas:"), shop(name), namespace=namespace)
+        objects = render(without_line(SEVERAL_NODES_INSTALL, "replicas:"), shop(name), namespace=namespace)
         [volume], [claim] = ([it for it in snapshot_volumes(objects) if it["kind"] == f"PersistentVolume{end}"] for end in ["", "Claim"])
         mounted = pod_of(objects["Deployment", name])["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"]
 
@@ -138,25 +139,40 @@ def test_no_two_groups_share_a_folder():
     same("each group has its own volume", len(volume_names), len(groups))
 
 
+def test_talos_makes_the_same_folder():
+    [mount] = yaml.safe_load(block("docs/PLATFORMS.md", "extraMounts"))["machine"]["kubelet"]["extraMounts"]
+    [volume] = [it for it in snapshot_volumes(render(SEVERAL_NODES_INSTALL, shop())) if it["kind"] == "PersistentVolume"]
+    same("the kubelet sees the volume's folder", {mount["source"], mount["destination"]}, {volume["spec"]["local"]["path"]})
+
+
+def test_a_generator_needs_the_namespace():
+    generator = "secretGenerator: [{name: my-shop-gossip, literals: [gossip.keys=example]}]\n"
+    for namespace, is_found in [("", False), ("namespace: shop\n", True)]:
+        objects = render(CLUSTER_INSTALL + generator + namespace, shop())
+        [name] = [it["secret"]["secretName"] for it in pod_of(objects["Deployment", "my-shop"])["spec"]["volumes"]]
+        same(f"with {namespace!r}, the pods find the generated key", ("Secret", name) in objects, is_found)
+
+
 def test_a_chart_can_use_a_copy_of_the_volume():
     """The page for Helm says so."""
     copy = (ROOT / "deploy/snapshots/node/volume.yaml").read_text().replace("NAMESPACE", "shop").replace("GROUP", "my-shop")
-    rendered = snapshot_volumes(render(SWITCHED_OFF, shop()))
+    rendered = snapshot_volumes(render(SEVERAL_NODES_INSTALL, shop()))
     same("the copy has what the component renders", objects_in(copy), rendered)
 
 
 def test_folders_need_a_namespace_and_a_pod_on_each_node():
-    check_refusal("snapshots/node without a namespace", try_to_install(SWITCHED_OFF, shop()), "needs-a-namespace")
+    check_refusal("snapshots/node without a namespace", try_to_install(SEVERAL_NODES_INSTALL, shop()), "needs-a-namespace")
 
     zones = [{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}]
     for own in [[], zones]:
-        done = try_to_install(SWITCHED_OFF.replace("one-per-node", "fs-group"), shop(topologySpreadConstraints=own), namespace="shop")
+        kustomization = SEVERAL_NODES_INSTALL.replace("one-per-node", "fs-group")
+        done = try_to_install(kustomization, shop(topologySpreadConstraints=own), namespace="shop")
         check_refusal(f"snapshots/node with only {own}", done, "needs-the-component-one-per-node")
 
 
-def test_folders_change_only_the_volume():
-    with_folders, without = (pod_of(render(it, shop())["Deployment", "my-shop"]) for it in [SWITCHED_OFF, SEVERAL_NODES_INSTALL])
-    del with_folders["spec"]["volumes"][0], without["spec"]["volumes"][0]
+def test_folders_change_only_the_volume_and_the_tolerations():
+    with_folders, without = (pod_of(render(it, shop())["Deployment", "my-shop"]) for it in [SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL])
+    del with_folders["spec"]["volumes"][0], without["spec"]["volumes"][0], without["spec"]["tolerations"]
     same("the sidecar keeps its user, and the pod everything else", with_folders, without)
 
 
@@ -167,8 +183,7 @@ def test_each_of_several_workloads_keeps_its_own():
     database = shop("database", {"namespace": "shop"})
 
     for site, field, expected in [
-        ("several nodes", "tolerations", [UNLIMITED_TOLERATIONS + OWN_TOLERATIONS, UNLIMITED_TOLERATIONS]),
-        ("switched off", "tolerations", [UNLIMITED_TOLERATIONS + OWN_TOLERATIONS, UNLIMITED_TOLERATIONS]),
+        ("untouched nodes", "tolerations", [UNLIMITED_TOLERATIONS + OWN_TOLERATIONS, UNLIMITED_TOLERATIONS]),
         ("one node", "securityContext", [{"fsGroup": 2000}, {"fsGroup": SIDECAR_GID}]),
     ]:
         kustomization = SITES[site].replace("components:\n", "components:\n  - ../gossip-sidecar/deploy/only-labelled\n")

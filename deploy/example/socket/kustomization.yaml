@@ -13,6 +13,7 @@ resources:
 components:
   - ../../sidecar
   - ../../budget
+transformers: [../../check-rollouts]
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

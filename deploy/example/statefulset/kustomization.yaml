@@ -9,6 +9,7 @@ resources:
 components:
   - ../../statefulset/sidecar
   - ../../budget
+transformers: [../../check-rollouts]
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar

@@ -1,6 +1,6 @@
 # Saves the map in a folder of each node, /var/lib/gossip-sidecar/NAMESPACE/GROUP, so that the map survives an orderly shutdown of all
-# nodes. List it in place of deploy/snapshots, after ../../one-per-node, which only a DaemonSet does without. First make the
-# folders: docs/INSTALL.md#two-or-three-nodes.
+# nodes. List it after ../../one-per-node, which only a DaemonSet does without. First make the folders:
+# docs/INSTALL.md#two-or-three-nodes. A running site that changes to it from deploy/snapshots keeps its map.
 #
 # After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #

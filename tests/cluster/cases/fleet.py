@@ -87,7 +87,7 @@ def a_lost_map_is_reported_until_it_is_restored(group):
 
 @case("fleet-dead-pod", ci=True, nodes=2)
 def a_command_passes_over_the_pod_of_a_dead_node(group):
-    install_site(group)
+    install_site(group, tolerations=[])
     first_listed = min(group.pods(), key=lambda pod: pod["metadata"]["name"])
     [node] = [it for it in group.rack.nodes if it.name == first_listed["spec"]["nodeName"]]
 

@@ -1,6 +1,7 @@
 """The sites of docs/INSTALL.md, installed with the page's kustomizations, go through what docs/PROMISES.md says that they survive."""
 
 import contextlib
+import itertools
 import os
 import shutil
 import signal
@@ -26,7 +27,7 @@ from cases.snapshots import (
 from group import is_ready, is_terminating, sidecar_status
 from harness import ROOT
 from harness.commands import attempt
-from harness.pages import ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, block
+from harness.pages import ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL, block
 from project import cure
 from waits import side_by_side, until
 
@@ -42,26 +43,27 @@ IMPATIENT_TOLERATIONS = [
 ]
 
 
-def write_pages_kustomization(group):
-    node_count = len(group.rack.nodes)
-    if node_count == 1:
-        text = ONE_NODE_INSTALL
-    else:
-        text = SEVERAL_NODES_INSTALL.replace("count: 2", f"count: {node_count}")
-
-    (group.folder / "kustomization.yaml").write_text(text)
+def write_kustomization(group, text):
+    (group.folder / "kustomization.yaml").write_text(text.replace("count: 2", f"count: {len(group.rack.nodes)}"))
 
 
-def install_site(group):
-    """The application has one replica, and impatient tolerations of its own."""
+def prepare_application(group, tolerations=IMPATIENT_TOLERATIONS):
+    """It has one replica, and these tolerations of its own."""
     group.set_replicas(1)
-    group.edit(lambda _, pod: pod["tolerations"].extend(IMPATIENT_TOLERATIONS))
+    group.edit(lambda _, pod: pod["tolerations"].extend(tolerations))
 
     group.create_key()
     group.give_application_own_folder()
-    write_pages_kustomization(group)
-    group.install()
-    group.await_listing()
+
+
+def install_site(group, **application):
+    prepare_application(group, **application)
+    if len(group.rack.nodes) == 1:
+        write_kustomization(group, ONE_NODE_INSTALL)
+    else:
+        prepare_folders(group)
+        write_kustomization(group, SEVERAL_NODES_INSTALL)
+    group.install_and_await_listing()
 
 
 def pages_folder(group):
@@ -72,32 +74,72 @@ def has_folders(group):
     return "deploy/snapshots/node" in (group.folder / "kustomization.yaml").read_text()
 
 
+def tolerates_outages(group):
+    return "deploy/tolerate-outages" in (group.folder / "kustomization.yaml").read_text()
+
+
 def make_folder(group, node):
     command = block("docs/INSTALL.md", "install -d").replace("/var/lib/gossip-sidecar/shop/my-shop", pages_folder(group))
     node.run("sh", "-c", command.removeprefix("sudo "))
 
 
-def switch_to_folders(group):
-    """Follows the steps for `snapshots/node` up to the apply, under the Pod Security Standard that Talos enforces."""
+def name_namespace(group):
+    """And enforce the Pod Security Standard there, as Talos does."""
     group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=baseline")
+    group.write("../my-shop/kustomization.yaml", group.read("../my-shop/kustomization.yaml") | {"namespace": group.namespace})
+
+
+def prepare_folders(group):
+    """The steps before the block for several nodes."""
     for node in group.rack.nodes:
         make_folder(group, node)
+    name_namespace(group)
 
-    group.write("../my-shop/kustomization.yaml", group.read("../my-shop/kustomization.yaml") | {"namespace": group.namespace})
-    kustomization = group.folder / "kustomization.yaml"
-    kustomization.write_text(kustomization.read_text().replace("deploy/snapshots", "deploy/snapshots/node"))
+
+def check_each_node_saves(group):
+    owners = [node.run("stat", "--format=%u", f"{pages_folder(group)}/map").strip() for node in group.rack.nodes]
+    group.check(set(owners) == {"65532"}, "each node has a snapshot that belongs to user 65532", owners)
 
 
 def move_to_folders(group):
     """While the site runs."""
-    switch_to_folders(group)
+    prepare_folders(group)
+    write_kustomization(group, SEVERAL_NODES_INSTALL)
     old_names = pod_names(group)
     group.apply()
+
     check_survival(group, "the move to folders")
     check_pods_are_new(group, "the move to folders", old_names)
+    check_each_node_saves(group)
 
-    owners = [node.run("stat", "--format=%u", f"{pages_folder(group)}/map").strip() for node in group.rack.nodes]
-    group.check(set(owners) == {"65532"}, "each node has a snapshot that belongs to user 65532", owners)
+
+# --- logouts ---
+
+SESSION_NUMBERS = itertools.count()
+
+
+def log_in(group, pod=None):
+    """Returns the key. Every session of a case is to end before its next check."""
+    key = f"session/{next(SESSION_NUMBERS)}"
+    confirm(group, "put", key, "ada", "--ttl", "8h", pod=pod)
+    return key
+
+
+def confirm(group, *command, pod=None):
+    """Repeats the command until the ready pods have confirmed it."""
+    until(f"{command} to be confirmed", lambda: group.try_sidecar(*command, "--replicas", "ready", pod=pod).returncode == 0)
+
+
+def log_in_and_out(group):
+    """The session reaches the disks before it ends."""
+    key = log_in(group)
+    time.sleep(SAFE_AGE_SECS)
+    confirm(group, "del", key)
+
+
+def check_logouts(group, when):
+    found = {key for pod in group.pods() for key in group.map_of(pod) if key.startswith("session/")}
+    group.check(not found, f"{when}: no logout is undone", found)
 
 
 # --- what a fault leaves ---
@@ -118,6 +160,7 @@ def writers(group):
 @contextlib.contextmanager
 def forfeiting_last_writes(group):
     """The fault in the block may lose the writes that were too young to be on disk."""
+    log_in_and_out(group)
     promised = writes.acknowledged(group.namespace)
     time.sleep(SAFE_AGE_SECS)
 
@@ -138,6 +181,7 @@ def check_survival(group, when):
     await_pod_on_each_node(group)
     until("the problems to end", lambda: not group.failures_of("check"), lambda: group.failures_of("check"))
     group.check_writes(when)
+    check_logouts(group, when)
 
 
 def check_pods_are_new(group, when, old_names):
@@ -196,7 +240,13 @@ def survive_drain_of_each_node(group):
     drain, uncordon = (block("docs/OPERATIONS.md", f"kubectl {it}") for it in ["drain", "uncordon"])
 
     for node in group.rack.nodes:
+        session = log_in(group)
+        if len(group.rack.nodes) == 1:
+            confirm(group, "del", session)
+
         drain_secs = secs_taken(group, drain.replace("NODE", node.name))
+        if len(group.rack.nodes) > 1:
+            confirm(group, "del", session, pod=next(pod for pod in group.pods() if is_ready(pod)))
         return_secs = secs_taken(group, uncordon.replace("NODE", node.name))
         group.case.note(f"{node.name} is drained in {drain_secs:.0f} s, and its pod is ready {return_secs:.0f} s after the uncordon")
 
@@ -245,7 +295,7 @@ def survive_long_power_cut(group):
     boot(group, old_writers)
     check_survival(group, "a long power cut")
 
-    check_pods = check_pods_are_new if node_count == 1 else check_pods_are_kept
+    check_pods = check_pods_are_kept if tolerates_outages(group) else check_pods_are_new
     check_pods(group, "a long power cut", old_names)
 
 
@@ -270,6 +320,7 @@ def delete_ended_pods(group):
 
 
 def shut_down_all_nodes_and_boot(group):
+    log_in_and_out(group)
     old_names, old_writers = pod_names(group), writers(group)
     shut_down(group, group.rack.nodes)
     group.rack.power_off()
@@ -296,7 +347,8 @@ def markers_on(group, node):
 
 
 def survive_shutdown_in_turn(group, boot_order):
-    """The markers change after the first node has gone off, and the writers go on until their own node does."""
+    """The markers change after the first node has gone off, and the writers go on until their own node does. A user logs in meanwhile,
+    and logs out on the node that boots first."""
     first, *others = group.rack.nodes
     when = f"a shutdown in turn, booted in the order {[node.name for node in boot_order]}"
     old = {"marker/changed": "old", "marker/deleted": "old"}
@@ -315,6 +367,7 @@ def survive_shutdown_in_turn(group, boot_order):
     group.sidecar("del", "marker/deleted", pod=pod)
     for key, value in new.items():
         group.sidecar("put", key, value, pod=pod)
+    session = log_in(group, pod)
 
     for node in others:
         shut_down(group, [node])
@@ -323,6 +376,9 @@ def survive_shutdown_in_turn(group, boot_order):
     age, expected = ("old", old) if boot_order[0] is first else ("new", new)
     found = markers_on(group, boot_order[0])
     group.check(found == expected, f"{when}: the node that is back alone serves the {age} values", found)
+
+    [pod] = group.pods_on(boot_order[0])
+    confirm(group, "del", session, pod=pod)
 
     for node in boot_order[1:]:
         boot_node(group, node)
@@ -344,10 +400,12 @@ def replace_node(group, dead_node):
 
 def survive_death_of_one_among_several_nodes(group):
     def try_log_out():
-        return group.try_sidecar("put", "logged", "out", "--replicas", "ready")
+        return group.try_sidecar("put", "logged", "out", "--replicas", "ready", pod=survivors[0])
 
-    victim = group.rack.nodes[-1]
+    *others, victim = group.rack.nodes
+    survivors = [pod for node in others for pod in group.pods_on(node)]
     group.await_listing()
+    session = log_in(group)
     with forfeiting_last_writes(group):
         died = time.monotonic()
         victim.power_off()
@@ -358,12 +416,15 @@ def survive_death_of_one_among_several_nodes(group):
     until("replicas=ready to succeed", lambda: try_log_out().returncode == 0)
     waited = time.monotonic() - died
     group.check(waited <= COMEBACK_SECS, f"a node's death: replicas=ready succeeds after {waited:.0f} s", "that is too late")
-    group.check_writes("a node's death")
+    group.check_writes("a node's death", survivors)
+    confirm(group, "del", session, pod=survivors[0])
 
-    # The price of the tolerations.
-    [dead_pod] = group.pods_on(victim)
-    group.check(not is_terminating(dead_pod), "a node's death: its pod is not evicted", dead_pod["metadata"])
-    group.check(not group.evict(group.pods()[0]), "a node's death: the budget blocks a drain of another node")
+    if tolerates_outages(group):
+        [dead_pod] = group.pods_on(victim)
+        group.check(not is_terminating(dead_pod), "a node's death: its pod is not evicted", dead_pod["metadata"])
+    else:
+        until("the dead pod's replacement to wait for a node", lambda: any("nodeName" not in pod["spec"] for pod in group.pods()))
+    group.check(not group.evict(survivors[0]), "a node's death: the budget blocks a drain of another node")
 
     replace_node(group, victim)
     check_survival(group, "the node is replaced")
@@ -441,6 +502,17 @@ def survive_all_but_a_shutdown(group):
 @case("site-of-three", dns_cache=True, nodes=3)
 def a_site_of_several_nodes(group):
     install_site(group)
+    check_each_node_saves(group)
+    survive_all_but_a_shutdown(group)
+
+    remove_folders_and_install_again(group)
+
+
+@case("site-untouched", dns_cache=True, nodes=2)
+def a_site_without_folders_loses_its_map_only_in_a_shutdown(group):
+    prepare_application(group)
+    write_kustomization(group, UNTOUCHED_NODES_INSTALL)
+    group.install_and_await_listing()
     survive_all_but_a_shutdown(group)
 
     old_writers = writers(group)
@@ -448,21 +520,36 @@ def a_site_of_several_nodes(group):
     check_new_map(group, old_writers)
 
 
-@case("site-folders-of-two", dns_cache=True, nodes=2)
-@case("site-folders-of-three", dns_cache=True, nodes=3)
-def a_site_with_folders(group):
-    install_site(group)
+@case("site-gets-folders", dns_cache=True, nodes=2)
+def a_running_site_moves_to_folders(group):
+    prepare_application(group)
+    write_kustomization(group, UNTOUCHED_NODES_INSTALL)
+    group.install_and_await_listing()
     move_to_folders(group)
-    survive_all_but_a_shutdown(group)
 
-    remove_folders_and_install_again(group)
+
+@case("site-talos", nodes=2)
+def a_forgotten_folder_stops_its_pod_until_it_is_made_as_talos_does(group):
+    prepare_application(group)
+    name_namespace(group)
+    write_kustomization(group, SEVERAL_NODES_INSTALL)
+    group.add_component("fs-group")
+
+    group.kubectl("apply", "-k", ".")
+    until("the event that names the folder", lambda: any(pages_folder(group) in it["message"] for it in group.get("events")))
+    group.check(not any(map(is_ready, group.pods())), "without its folder, no pod starts", group.pods())
+
+    for node in group.rack.nodes:
+        node.run("install", "-d", "-o", "0", "-m", "700", pages_folder(group))
+    group.install()
+    check_survival(group, "folders that belong to root")
+    check_each_node_saves(group)
 
 
 @case("site-night-of-two", dns_cache=True, nodes=2)
 @case("site-night-of-three", dns_cache=True, nodes=3)
 def a_site_is_switched_off_every_night(group):
     install_site(group)
-    move_to_folders(group)
 
     shut_down_all_nodes_and_boot(group)
     check_survival(group, "an orderly shutdown of all nodes at once")
@@ -479,7 +566,6 @@ def the_manuals_cure_for_a_released_volume(group):
         return group.kubectl("get", "pv", volume, f"--output=jsonpath={{{field}}}")
 
     install_site(group)
-    move_to_folders(group)
 
     group.kubectl("delete", "namespace", group.namespace)
     until("the volume to be released", lambda: read_volume(".status.phase") == "Released")

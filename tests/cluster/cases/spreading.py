@@ -4,6 +4,7 @@ import os
 import re
 
 from case import case
+from cases.sites import prepare_folders
 from cases.installations import inject
 from group import is_ready
 from harness.pages import SEVERAL_NODES_INSTALL
@@ -92,6 +93,7 @@ def prepare_site(group):
 
     group.create_key()
     group.give_application_own_folder()
+    prepare_folders(group)
     return workers
 
 

@@ -2,7 +2,7 @@
 
 from case import case
 from cases.installations import inject
-from cases.sites import switch_to_folders
+from cases.sites import prepare_folders
 from cases.snapshots import provide_volume
 from harness.pages import block
 from project import RELEASE, VERSION
@@ -71,7 +71,9 @@ def a_site_of_two_nodes(group):
 
 def a_site_with_folders(group):
     follow_released_manual(group, "deploy/one-per-node")
-    switch_to_folders(group)
+    prepare_folders(group)
+    kustomization = group.folder / "kustomization.yaml"
+    kustomization.write_text(kustomization.read_text().replace("deploy/snapshots", "deploy/snapshots/node"))
     upgrade_and_apply_release_again(group)
 
 
