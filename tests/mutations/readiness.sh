@@ -12,7 +12,9 @@ mutation "an exchange that somebody else opened makes ready" exchange/conclusion
 mutation "a node is ready with deleted keys of its snapshot" exchange/conclusions.rs \
     'self.summary.counted.purged > 0 || ' '' snapshot::a_node_has
 mutation "a pod takes a map's lineage without its entries" exchange/conclusions.rs \
-    'if !self.summary.verified.has_all_of_peer {' 'if false {' exchange::lineage
+    'has_all_of_peer && !self.summary.lacks_only_room {' 'has_all_of_peer && false {' exchange::lineage
+mutation "a pod without room for the whole map keeps a lineage of its own" exchange/conclusions.rs \
+    'has_all_of_peer && !self.summary.lacks_only_room {' 'has_all_of_peer {' exchange::lineage
 
 # While others may have the map, a new pod waits.
 mutation "a node is ready after a while though its peers refuse it" gossip/lifecycle/readiness.rs \

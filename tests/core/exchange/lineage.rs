@@ -39,11 +39,10 @@ fn a_newcomer_takes_the_lineage_of_the_map_and_among_equals_the_earlier_one_stay
 
 #[test]
 fn the_lineage_comes_only_from_a_member_and_with_all_of_its_entries() {
-    let small = Store::new(1, 1, Limits { max_store_bytes: 200, tombstone_ttl_ms: u64::MAX / 2 });
     let untrusting = ExchangeParams { trust: ResponderTrust::Untrusted, ..member() };
 
-    for (initiator, params) in [(small, member()), (store(1), untrusting)] {
-        let mut initiator = started(initiator, 1);
+    for params in [with_status(MapStatus::Unread), untrusting] {
+        let mut initiator = started(store(1), 1);
         let mut responder = started(store_with(2, &values("key", 30)), 2);
         let own = initiator.lineage.current();
 
@@ -51,6 +50,18 @@ fn the_lineage_comes_only_from_a_member_and_with_all_of_its_entries() {
         assert!(outcome.transcript().contains("?lineage"));
         assert_eq!(initiator.lineage.current(), own);
     }
+}
+
+#[test]
+fn a_newcomer_that_has_taken_all_that_fits_takes_the_lineage() {
+    let small = Store::new(1, 1, Limits { max_store_bytes: 200, tombstone_ttl_ms: u64::MAX / 2 });
+    let mut newcomer = started(small, 1);
+    let mut responder = started(store_with(2, &values("key", 30)), 2);
+
+    let calling = (&mut newcomer, with_status(Starting));
+    let outcome = exchange_as(calling, (&mut responder, member()), WALL);
+    assert!(!outcome.initiator.verified.has_all_of_peer);
+    assert_eq!(newcomer.lineage.current(), responder.lineage.current());
 }
 
 #[test]
