@@ -117,6 +117,23 @@ pub fn cure_for_string(value: &[u8]) -> Option<&'static str> {
     }
 }
 
+/// The type in which a flag with this value is served, unless that is a string.
+pub fn type_unless_string(value: &[u8]) -> Option<&'static str> {
+    let text = as_text(value)?;
+    if as_boolean(text).is_some() {
+        return Some("a boolean");
+    }
+
+    let json = Json::parse(text).ok().filter(|json| providers_can_parse(*json))?;
+    match json {
+        _ if json.is_string() => None,
+        _ if json.is_number() => Some("a number"),
+        _ if json.is_null() => Some("null"),
+        _ if json.is_array() => Some("a list"),
+        _ => Some("an object"),
+    }
+}
+
 /// Whether the text begins like an object or a list. After a comment or a code fence a bracket is
 /// not enough, since INI files and Markdown have those too.
 fn is_meant_as_json(text: &str) -> bool {

@@ -6,7 +6,7 @@ use crate::api::keys::Keys;
 use crate::api::preconditions::Preconditions;
 use crate::api::response::Response;
 use crate::core::duration::{parse_duration, unit_advice};
-use crate::core::store::ForgottenMark;
+use crate::core::store::Mark;
 use crate::core::wire::MAX_KEY_BYTES;
 use httparse::Header;
 use std::borrow::Cow;
@@ -323,19 +323,18 @@ pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Respon
     Ok(key.into_owned())
 }
 
-/// Refuses the sidecar's own key, and a key longer than `max_bytes`. That is the configured limit
+/// Refuses the sidecar's own keys, and a key longer than `max_bytes`. That is the configured limit
 /// for a write, and the protocol's limit for anything else.
 #[inline]
 fn check_key(key: &str, max_bytes: usize) -> Result<(), Response> {
-    if ForgottenMark::has_key(key.as_bytes()) {
-        return Err(reserved_key());
+    if Mark::of_key(key.as_bytes()).is_some() {
+        return Err(reserved_key(key));
     }
     if key.len() <= max_bytes { Ok(()) } else { Err(key_too_long(key.len(), max_bytes)) }
 }
 
 #[cold]
-fn reserved_key() -> Response {
-    let key = ForgottenMark::KEY;
+fn reserved_key(key: &str) -> Response {
     Response::problem(400, format_args!("the key {key:?} is reserved for the sidecar: use another"))
 }
 

@@ -76,6 +76,13 @@ impl CommandLine {
         last_value(&self.options, name)
     }
 
+    /// An option, or else the variable of its name, such as `GIVE_UP` for `--give-up`. A Job's
+    /// variables are easier to change than its arguments.
+    pub fn option_or_variable(&self, name: &str) -> Option<String> {
+        let variable = name.to_ascii_uppercase().replace('-', "_");
+        self.option(name).map(str::to_owned).or_else(|| self.setting(&variable))
+    }
+
     /// Whether the option was given.
     pub fn has(&self, name: &str) -> bool {
         self.option(name).is_some()
@@ -130,6 +137,14 @@ impl CommandLine {
     /// Rejects options that do not apply to the command, are no duration although they have to be
     /// one, or do not go together.
     fn check_options(&self) -> CommandResult {
+        // Elsewhere the option selects keys, and here it would be taken to do the same.
+        if self.command() == "import" && self.has("prefix") {
+            return Err(usage(
+                "import has no --prefix: to put a prefix before each key, write --add-prefix; to \
+                 write only the keys that have it, use restore --overwrite --prefix",
+            ));
+        }
+
         for option in OPTIONS.iter().filter(|option| self.has(option.name)) {
             if !option.commands.contains(&self.command()) {
                 let commands = option.commands.join(", ");
@@ -154,6 +169,7 @@ impl CommandLine {
         }
 
         self.words.insert(1, prefix.to_owned());
+        self.options.retain(|(name, _)| *name != "prefix");
         Ok(())
     }
 
@@ -188,6 +204,16 @@ impl CommandLine {
             "export" if self.option("output").is_some_and(is_name_of_format) => {
                 "--output takes the name of a file, not of a format, and export always writes \
                  JSON lines: give a name such as map.ndjson"
+            }
+            "restore" if has("all") && has("prefix") => "--all cannot be used with --prefix",
+            "restore" if has("all") && !has("overwrite") => "--all needs --overwrite",
+            "restore"
+                if has("overwrite")
+                    && !has("all")
+                    && self.option("prefix").is_none_or(str::is_empty) =>
+            {
+                "--overwrite undoes every change since the backup: limit it with --prefix PREFIX, \
+                 or confirm with --all"
             }
             "check" if has("server") && has("service") => "--server cannot be used with --service",
             "get" | "del" | "watch" if has("prefix") && has("encoded") => {

@@ -12,7 +12,7 @@ const COMMANDS: &Synonyms = &[
     ("del", "rm delete remove unset"),
     ("get", "cat read show mget"),
     ("list", "keys scan"),
-    ("export", "dump backup save"),
+    ("export", "dump save"),
     ("import", "load mset"),
     ("restore", "recover"),
     ("watch", "subscribe monitor"),

@@ -1,13 +1,31 @@
-//! Notices that the map has begun empty in this process. Otherwise the loss of all pods would look
-//! like a healthy start. Whether the group is new, only Prometheus or a person can tell.
+//! Notices that the map has begun empty. Otherwise the loss of all pods would look like a healthy
+//! start. Whether the group is new, only the backups, Prometheus or a person can tell.
 
 use super::state::Node;
+use super::wall_time;
 use crate::core::gossip::Ready;
 use crate::core::store::{SHARDS, Store, Timestamp};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::UNIX_EPOCH;
 
 impl Node {
+    /// How long ago the map began empty, in whichever pod; `None` if it was restored since.
+    pub fn empty_start_age_ms(&self) -> Option<u64> {
+        let is_guest = self.state().lifecycle.is_guest();
+        let is_ready = self.state().lifecycle.is_ready();
+        // A pod that is starting may yet give its lineage up.
+        let has_group_map = is_ready && !is_guest && !self.config.is_solitary;
+
+        let store = self.store();
+        if self.has_started_empty(&store) {
+            // Unlike the lineage's time, this holds if the clock has been set since.
+            return Some(self.uptime_ms());
+        }
+
+        let age_ms = store.cluster_time(wall_time()).ms_apart_from(store.began_at());
+        (has_group_map && !store.has_met_earlier_map()).then_some(age_ms)
+    }
+
     /// Whether this process has found no map, and nothing from before its start has turned up
     /// since, as it does when a partition heals or a pod with a snapshot comes late.
     pub fn has_started_empty(&self, store: &Store) -> bool {

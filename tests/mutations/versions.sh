@@ -14,6 +14,8 @@ mutation "a value that expires gets a new version" store/entry.rs \
     'Self::new(self.key(), self.version, []' 'Self::new(self.key(), Version::new(start, 0, 0), []' scenarios::swarm
 mutation "a value from a backup counts as a new write" store/map/backfill.rs \
     'Version::of_backfill(self.backfilled, self.node())' 'self.clock.next(wall, None).unwrap()' scenarios::backfill
+mutation "a value from a backup loses its time" store/map/backfill.rs 'time < earliest_write' 'time < earliest_write && false' scenarios::backfill
+mutation "a value from a backup keeps any time" store/map/backfill.rs 'time < earliest_write' 'time < earliest_write || true' scenarios::backfill
 mutation "the numbers of entries are not compared" exchange/comparison.rs 'xor == 0 && extra_entries == 0' 'xor == 0' exchange::crafted_keys
 mutation "recent updates explain any difference" exchange/comparison.rs \
     'if are_equal {' 'if are_equal || !self.updated_hashes.is_empty() {' exchange::

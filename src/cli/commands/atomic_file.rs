@@ -13,9 +13,11 @@ const OWNER_ONLY: u32 = 0o600;
 /// Where a process finds its open files, even those without a name.
 const OPEN_FILES: &str = "/proc/self/fd";
 
-/// Until [`AtomicFile::commit`], an earlier file at the path stays as it is.
+/// How the name of an unfinished file begins. Only a process that is killed leaves one behind.
+pub const UNFINISHED_PREFIX: &str = ".gossip-sidecar-";
+
+/// Until [`AtomicFile::commit`], an earlier file at its path stays as it is.
 pub struct AtomicFile<'a> {
-    path: &'a Path,
     folder: &'a Path,
     /// The name in `folder` from which the file is renamed.
     temporary: PathBuf,
@@ -26,15 +28,18 @@ pub struct AtomicFile<'a> {
 }
 
 impl<'a> AtomicFile<'a> {
-    pub fn create(path: &'a Path) -> io::Result<Self> {
+    pub fn create_for(path: &'a Path) -> io::Result<Self> {
         // The rename would replace a device such as /dev/null, or a link such as /dev/stdout.
         if fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
             return Err(io::Error::other("it is a folder, a link or a device, not a regular file"));
         }
 
         let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let folder = folder.unwrap_or(Path::new("."));
-        let temporary = folder.join(format!(".gossip-sidecar-{:016x}", fastrand::u64(..)));
+        Self::create_in(folder.unwrap_or(Path::new(".")))
+    }
+
+    pub fn create_in(folder: &'a Path) -> io::Result<Self> {
+        let temporary = folder.join(format!("{UNFINISHED_PREFIX}{:016x}", fastrand::u64(..)));
 
         let unnamed = create_unnamed(folder);
         let is_unnamed = unnamed.is_some();
@@ -44,15 +49,15 @@ impl<'a> AtomicFile<'a> {
                 File::options().write(true).create_new(true).mode(OWNER_ONLY).open(&temporary)?
             }
         };
-        Ok(Self { path, folder, temporary, is_unnamed, writer: BufWriter::new(file) })
+        Ok(Self { folder, temporary, is_unnamed, writer: BufWriter::new(file) })
     }
 
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.writer.write_all(bytes)
     }
 
-    /// Puts the file in its place, so that it survives a power cut.
-    pub fn commit(mut self) -> io::Result<()> {
+    /// Puts the file at `path`, which is in its folder, so that it survives a power cut.
+    pub fn commit(mut self, path: &Path) -> io::Result<()> {
         self.writer.flush()?;
         let file = self.writer.get_ref();
         file.sync_all()?;
@@ -61,7 +66,7 @@ impl<'a> AtomicFile<'a> {
             let source = format!("{OPEN_FILES}/{}", file.as_raw_fd());
             linkat(CWD, source, CWD, &self.temporary, AtFlags::SYMLINK_FOLLOW)?;
         }
-        fs::rename(&self.temporary, self.path)?;
+        fs::rename(&self.temporary, path)?;
         folder::sync(self.folder)
     }
 }

@@ -19,6 +19,7 @@ pub struct MapState {
     /// Whether the sidecar knows that no pod of its group has defaults.
     pub has_no_defaults: bool,
     pub clock: ExpiryClock,
+    pub lineage: Lineage,
     /// How long ago the map began: when the group was installed, or after its last loss.
     pub age: Duration,
     pub tombstone_ttl: Duration,
@@ -44,6 +45,7 @@ impl MapState {
             may_lack_keys: response.lacks_map(),
             has_no_defaults: response.header(NO_DEFAULTS_HEADER).is_some(),
             clock,
+            lineage,
             age: Duration::from_millis(clock.now().ms_apart_from(lineage.began_at())),
             tombstone_ttl: tombstone_ttl.unwrap_or_default(),
             has_forgotten_deletions: response.header(FORGOTTEN_DELETIONS_HEADER).is_some(),

@@ -49,6 +49,7 @@ fn write_identity(body: &mut StatsBody, node: &Node) {
     let node_id = store.node();
     let map_digest = store.root().xor;
     let defaults_digest = store.defaults().digest();
+    let lineage = store.lineage.current().unwrap_or_default();
     drop(store);
 
     body.text("version", VERSION);
@@ -56,6 +57,7 @@ fn write_identity(body: &mut StatsBody, node: &Node) {
     body.text("pod", node.config.pod_name.as_deref().unwrap_or_default());
     body.text("cluster", &node.config.cluster);
     body.text("gossipKeys", &node.secrets.fingerprints().join(","));
+    body.text("lineage", &lineage.to_string());
     body.text("digest", &format!("{map_digest:016x}"));
     body.text("defaultsDigest", &format!("{defaults_digest:016x}"));
 }

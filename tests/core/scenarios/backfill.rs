@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 const BACKUP: &[u8] = b"from the backup";
 const KEYS: usize = 40;
+const HOUR_MS: u64 = 3_600_000;
 
 fn key(number: usize) -> String {
     format!("key {number}")
@@ -37,8 +38,12 @@ fn restore_under_writes(seed: u64, tally: &mut Tally) {
 
         let restorer = draw.usize(..nodes);
         for number in 0..KEYS {
-            let has_raced =
-                simulator.backfill(restorer, &key(number), BACKUP) && touched.contains(&number);
+            // A backup may be of an earlier map, or of this one.
+            let age_ms = [HOUR_MS, 0][draw.usize(..2)];
+            let written_at = simulator.true_time().saturating_sub(age_ms);
+
+            let is_written = simulator.backfill_dated(restorer, &key(number), BACKUP, written_at);
+            let has_raced = is_written && touched.contains(&number);
             add_counts(tally, [("restored before a write arrived", u64::from(has_raced))]);
         }
         simulator.run_for(draw.u64(..SECOND_US));
@@ -58,6 +63,28 @@ fn restore_under_writes(seed: u64, tally: &mut Tally) {
 fn a_restored_value_loses_against_any_write_or_deletion_on_any_pod() {
     let tally = swarm("restores", 0..30, restore_under_writes);
     assert!(tally["restored before a write arrived"] > 30, "{tally:?}");
+}
+
+#[test]
+fn a_node_that_has_been_away_does_not_undo_a_restore() {
+    let mut simulator = Simulator::new(Settings { nodes: 2, ..Settings::default() });
+    simulator.run_for(2 * SECOND_US);
+    simulator.put(0, "price", b"monday");
+    assert!(simulator.run_until_equal(10 * SECOND_US));
+
+    simulator.partition(&[1]);
+    simulator.run_for(10 * SECOND_US);
+    simulator.put(0, "price", b"friday");
+    let written_at = simulator.true_time();
+    simulator.run_for(10 * SECOND_US);
+
+    simulator.restart(0, SECOND_US);
+    simulator.run_for(10 * SECOND_US);
+    assert!(simulator.backfill_dated(0, "price", b"friday", written_at), "the map was not lost");
+
+    simulator.heal();
+    assert!(simulator.run_until_equal(120 * SECOND_US));
+    assert_eq!(simulator.nodes[1].store.get("price", simulator.wall(1)), Some(&b"friday"[..]));
 }
 
 /// The proof of deletion relies on the order of versions, in which restored values come first.

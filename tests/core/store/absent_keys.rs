@@ -3,7 +3,7 @@
 use super::{TTL_MS, bytes, roomy_store, store_with_quota};
 use crate::support::{NOW, WALL, assert_consistent, value};
 use gossip_sidecar::internals::core::store::{
-    Entry, ForgottenMark, Merged, Remembrance, Store, UNOBSERVED, Version, WallTime, cost_of,
+    Entry, Mark, Merged, Remembrance, Store, UNOBSERVED, Version, WallTime, cost_of,
 };
 
 const QUOTA: u64 = 100_000;
@@ -51,7 +51,7 @@ fn a_blind_tombstone_that_finds_a_value_outlasts_it() {
 
 #[test]
 fn the_share_is_a_sixteenth_whatever_else_the_map_holds() {
-    let mark_cost = cost_of(ForgottenMark::KEY.len(), 0, false);
+    let mark_cost = cost_of(Mark::Forgotten.key().len(), 0, false);
     let fitting = ((QUOTA / 16 - mark_cost) / cost_of(3, 0, false)) as usize;
 
     for value_bytes in [0, QUOTA - cost_of(1, 40, false) + 40] {
@@ -86,7 +86,7 @@ fn a_store_that_peers_have_overfilled_keeps_its_room_for_them() {
     assert_eq!(store.merge(large, WALL), Merged::Taken);
 
     assert_eq!(flood(&mut store, "", WALL), 0);
-    assert!(store.forgotten_mark().is_some());
+    assert!(store.has_mark(Mark::Forgotten));
 }
 
 #[test]
@@ -101,18 +101,22 @@ fn the_mark_is_renewed_rarely_and_ends_with_its_ttl() {
     assert_eq!(store.revision(), revision + 1);
 
     store.purge_expired(WALL + TTL_MS + 1);
-    assert!(store.forgotten_mark().is_some() && store.tombstones() == 1);
+    assert!(store.has_mark(Mark::Forgotten) && store.tombstones() == 1);
     store.purge_expired(WALL + TTL_MS / 2 + TTL_MS + 1);
-    assert!(store.forgotten_mark().is_none());
+    assert!(!store.has_mark(Mark::Forgotten));
 }
 
 #[test]
 fn a_value_under_the_key_of_the_mark_is_never_shown() {
     let mut store = roomy_store();
-    let record = value(ForgottenMark::KEY, peers_version(0), b"from an older pod");
+    let record = value(Mark::Forgotten.key(), peers_version(0), b"from an older pod");
     let item = record.item();
 
     assert_eq!(store.merge(record, WALL), Merged::Taken);
     assert_eq!(store.live(), 0);
-    assert_eq!(store.entry(ForgottenMark::KEY).map(Entry::item), Some(item), "the digests agree");
+    assert_eq!(
+        store.entry(Mark::Forgotten.key()).map(Entry::item),
+        Some(item),
+        "the digests agree"
+    );
 }

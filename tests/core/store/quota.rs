@@ -41,7 +41,7 @@ fn a_small_memory_stops_writes_but_not_the_records_of_peers() {
     let pairs = vec![("k".to_owned(), vec![0; 51])];
     assert_eq!(store.put("k", [0; 51].into(), None, WALL), Put::Full);
     assert_eq!(store.put_all(pairs.clone(), None, WALL, UNOBSERVED), Err(Put::Full));
-    assert_eq!(store.backfill(pairs, None, WALL, UNOBSERVED), Err(Put::Full));
+    assert_eq!(store.backfill(pairs, &[], None, WALL, UNOBSERVED), Err(Put::Full));
     assert!(matches!(store.put("k", [0; 50].into(), None, WALL), Put::Created(_)));
 
     let record = value("large", Version::new(NOW, 0, 9), &[0; 100_000]);

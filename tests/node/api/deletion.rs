@@ -203,14 +203,14 @@ fn once_the_share_of_absent_keys_is_full_a_delete_succeeds_but_is_not_remembered
 }
 
 #[test]
-fn no_client_can_name_the_key_of_the_mark() {
+fn no_client_can_name_the_key_of_a_mark() {
     let node = Node::alone(&[("MAX_STORE_BYTES", "1KiB")]);
     assert_eq!(node.request("DELETE", "/map/absent", b"").header("Remembered"), Some("false"));
     let digest = node.stats()["digest"].clone();
 
     let mut client = node.client();
     for method in ["GET", "PUT", "DELETE"] {
-        for target in ["/map/%00forgotten", "/map?k=%00forgotten"] {
+        for target in ["/map/%00forgotten", "/map?k=%00forgotten", "/map/%00restored"] {
             assert_refused(&client.request(method, target, &[], &[]), 400);
         }
     }

@@ -46,7 +46,7 @@ fn whatever_prints_a_state_prints_json_too() {
     };
 
     assert_eq!(json_of("ls")["key"], "flags/a");
-    assert_eq!(json_of("export"), json!({"key": "flags/a", "value": "on"}));
+    assert_eq!(json_of("export")["value"], "on");
     assert_eq!(json_of("stats")["keys"], 1);
     assert_eq!(json_of("peers"), json!({"peers": []}));
     assert_eq!(json_of("check")["name"], "defaults_unreadable");
@@ -65,7 +65,7 @@ fn import_reads_a_file_or_standard_input() {
 
     let file = scratch.file("map.ndjson", RECORD);
     assert_notes(&run_client(&node, &["import", &file], b"not read"), &["imported 1 key"]);
-    let from_stdin = run_client(&node, &["import", "-", "--prefix", "old/"], RECORD.as_bytes());
+    let from_stdin = run_client(&node, &["import", "-", "--add-prefix", "old/"], RECORD.as_bytes());
     assert_notes(&from_stdin, &["imported 1 key"]);
     assert_eq!(stdout_of(&node, &["ls", "--values"]), "flags/a=on\nold/flags/a=on\n");
 

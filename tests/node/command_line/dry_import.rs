@@ -1,6 +1,6 @@
 //! `import --dry-run`, compared with what `import` does to a sidecar.
 
-use super::{assert_fails, assert_notes, run_client, saved_forms, stderr};
+use super::{assert_fails, assert_notes, keys_of_dry_run, run_client, saved_forms, stderr, stdout};
 use crate::support::{Node, fresh_address, run_with_input};
 use std::process::Output;
 
@@ -24,7 +24,12 @@ pub fn assert_predicts_import(options: &[&str], input: &[u8]) {
 
     let keys = format!("would import {} key", node.count("keys"));
     let bytes = format!(" {} bytes", node.count("storeBytes") - node.count("tombstoneBytes"));
-    assert_notes(&with_sidecar, &[&keys, &bytes]);
+    let mut listed = keys_of_dry_run(&with_sidecar, &[&keys, &bytes]);
+    listed.sort();
+    let mut present =
+        Vec::from_iter(stdout(&run_client(&node, &["ls"], b"")).lines().map(str::to_owned));
+    present.sort();
+    assert_eq!(listed, present);
     assert_notes(&dry_run(options, input), &[&keys, &bytes, "those were not checked"]);
 }
 
@@ -35,7 +40,7 @@ fn keys_and_room_are_counted_as_the_sidecar_counts_them() {
     export += &record("7", &format!("\"{}\"", "long ".repeat(120_000)));
     export += &record("8", &format!("\"{:050}\",\"ttl\":\"1h\"", 8));
 
-    for options in [&[][..], &["--prefix", "flags/"], &["--ttl", "1h"]] {
+    for options in [&[][..], &["--add-prefix", "flags/"], &["--ttl", "1h"]] {
         assert_predicts_import(options, export.as_bytes());
     }
 }

@@ -1,7 +1,7 @@
 //! `export --output`: the file is whole, or all is as it was.
 
 use super::mirror::disk::Disk;
-use super::{assert_fails, assert_notes, run_client, stdout, stdout_of};
+use super::{assert_fails, assert_notes, bare_records, line, run_client, stdout, stdout_of};
 use crate::support::{
     Cluster, HANG_LIMIT, Node, Scratch, binary, binary_path, clean_command, fresh_address, run,
     run_script, skip, wait_until,
@@ -183,7 +183,8 @@ fn a_guest_or_a_pod_is_exported_only_once_it_has_the_map() {
 
         let printed = run_client(&node, &["export"], b"");
         assert_eq!(printed.status.code(), Some(1));
-        assert_eq!(stdout(&printed), "{\"key\":\"key\",\"value\":\"value\"}\n");
+        assert_eq!(bare_records(&stdout(&printed)), line("key", "value"));
+        assert!(!stdout(&printed).contains("exportEnds"), "a failed export passes for whole");
 
         let _peer = addresses.start(1, &[("SERVICE_DNS_NAME", &addresses.list_of(&[1]))]);
         wait_until("the export succeeds", || backup.export(&node).status.success());
@@ -266,7 +267,7 @@ fn the_end_of_a_key_is_told_by_the_clock_of_the_sidecar() {
 
     let file = fs::read_to_string(&backup.path).unwrap();
     let (_, expires_ms) = file.split_once(r#""ttl":"5000ms","expiresMs":"#).unwrap();
-    let expires_ms: u128 = expires_ms.trim_end_matches("}\n").parse().unwrap();
+    let expires_ms: u128 = expires_ms.split(',').next().unwrap().parse().unwrap();
     assert!((6_000..6_000 + HANG_LIMIT.as_millis()).contains(&expires_ms), "{expires_ms}");
 }
 

@@ -229,7 +229,8 @@ fn ordinary_values_and_the_output_of_a_sidecar_get_no_warning() {
     let ndjson = [("Accept", "application/x-ndjson")];
     let response = node.client().request("GET", "/map?prefix=", &ndjson, b"").text();
     for input in [exported, response] {
-        assert_notes(&import(&node, "", input.as_bytes()).output, &["imported 12 keys"]);
+        let empty = Node::alone(&[]);
+        assert_notes(&import(&empty, "", input.as_bytes()).output, &["imported 12 keys"]);
     }
 }
 
@@ -415,7 +416,7 @@ fn a_document_may_be_longer_than_any_value_but_not_endless() {
 #[test]
 fn a_config_map_becomes_flags_with_a_prefix() {
     let node = Node::alone(&[]);
-    let output = run_client(&node, &["import", "--prefix", "flags/"], CONFIG_MAP.as_bytes());
+    let output = run_client(&node, &["import", "--add-prefix", "flags/"], CONFIG_MAP.as_bytes());
 
     assert_notes(&output, &["imported 2 keys"]);
     assert_eq!(node.client().get("/map?prefix=").text(), "flags/a=1\nflags/b=on\n");

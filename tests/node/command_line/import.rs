@@ -2,8 +2,8 @@
 
 use super::terminal::on_terminal;
 use super::{
-    Scratch, assert_fails, assert_notes, line, line_with, run_client, saved_forms, spawn, stderr,
-    stdout_of, ttl_secs, utf16,
+    Scratch, assert_fails, assert_notes, line, line_with, records_of, run_client, saved_forms,
+    spawn, stderr, stdout_of, ttl_secs, utf16,
 };
 use crate::support::{KIB, MIB, Node, wait_until};
 use std::io::Write;
@@ -19,7 +19,8 @@ fn input_without_a_key_is_an_error() {
     let empty_file = Scratch::new();
 
     for command in [&["import"][..], &["import", "--dry-run"], &["restore"]] {
-        for input in ["", "\n", "\u{feff}\r\n", "[]", "{}"] {
+        let empty_object = if command == ["restore"] { "" } else { "{}" };
+        for input in ["", "\n", "\u{feff}\r\n", "[]", empty_object] {
             let output = run_client(&node, command, input.as_bytes());
             assert_fails(&output, 1, &["kubectl exec needs -i"]);
         }
@@ -95,7 +96,7 @@ fn a_default_becomes_a_value_only_in_a_group_that_has_no_defaults() {
     let [from, to] = [&old, &new].map(|dir| Node::alone(&[("DEFAULTS_DIR", &dir.path)]));
 
     let exported = stdout_of(&from, &["export"]);
-    assert!(exported.contains(&line_with("same", "1", ",\"default\":true")), "{exported}");
+    assert!(exported.contains(&line_with("removed", "1", ",\"default\":true")), "{exported}");
 
     import(&to, &exported, "imported 0 keys; skipped 3 keys with only a default");
     assert_eq!(["same", "edited", "removed"].map(|key| to.read(key)), ["1", "2", "(absent)"]);
@@ -133,7 +134,7 @@ fn an_invalid_ttl_ends_the_import_before_its_key_is_written() {
             assert_fails(&output, 2, &["line 2", "invalid ttl", "366d", "1 key"]);
         }
     }
-    assert_eq!(stdout_of(&node, &["export"]), line("before", "1"));
+    assert_eq!(records_of(&node, &[]), line("before", "1"));
 }
 
 #[test]
@@ -280,7 +281,7 @@ fn an_export_is_read_however_it_was_saved() {
     for form in saved_forms(&export) {
         let node = Node::alone(&[]);
         assert_notes(&run_client(&node, &["import"], &form), &["imported 2 keys"]);
-        assert_eq!(stdout_of(&node, &["export"]), export);
+        assert_eq!(records_of(&node, &[]), export);
     }
 }
 

@@ -1,6 +1,8 @@
 //! What keeps a user from a mistake, or points one out.
 
-use super::{Scratch, assert_fails, assert_notes, respond, run_client, stderr, stdout, stdout_of};
+use super::{
+    Scratch, assert_fails, assert_notes, records_of, respond, run_client, stderr, stdout, stdout_of,
+};
 use crate::support::{Cluster, Node, fresh_ips, run};
 use std::net::TcpListener;
 
@@ -85,7 +87,7 @@ fn a_backup_can_leave_defaults_out() {
     let defaults = Scratch::new();
     let node = node_with_defaults(&defaults);
 
-    let backup = stdout_of(&node, &["export", "--no-defaults"]);
+    let backup = records_of(&node, &["--no-defaults"]);
     assert_eq!(backup, "{\"key\":\"flags/hidden\",\"value\":\"off\"}\n");
 }
 
@@ -96,7 +98,7 @@ fn a_flag_that_only_looks_like_a_boolean_is_written_with_a_warning() {
     assert_notes(&output, &["\"flags/x\" is a string", "write off"]);
     assert_eq!(node.read("flags/x"), "No");
 
-    let output = run_client(&node, &["import", "--prefix", "flags/"], br#"{"y": "YES"}"#);
+    let output = run_client(&node, &["import", "--add-prefix", "flags/"], br#"{"y": "YES"}"#);
     assert!(stderr(&output).contains("line 1: the flag \"flags/y\" is a string"));
 
     let output = run_client(&node, &["put", "on/x", "no", "--flags-prefix", "on/"], b"");

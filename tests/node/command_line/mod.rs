@@ -23,6 +23,8 @@ mod export_file;
 mod import;
 pub mod dry_import;
 mod restore;
+mod undo;
+mod backups;
 mod foreign_input;
 mod terminal;
 mod environment;
@@ -48,6 +50,20 @@ fn stdout_of(node: &Node, arguments: &[&str]) -> String {
     let output = run_client(node, arguments, b"");
     assert_eq!((output.status.code(), stderr(&output)), (Some(0), String::new()), "{arguments:?}");
     stdout(&output)
+}
+
+/// The lines of an export with these arguments, without what tells it from one of an equal map.
+#[track_caller]
+fn records_of(node: &Node, arguments: &[&str]) -> String {
+    bare_records(&stdout_of(node, &[&["export"], arguments].concat()))
+}
+
+/// Removes the times of the writes, and the marks of an export's ends.
+fn bare_records(export: &str) -> String {
+    let unmarked =
+        export.replace(r#","exportBegins":true"#, "").replace(r#","exportEnds":true"#, "");
+    let parts = unmarked.split(r#","modifiedMs":"#);
+    parts.map(|part| part.trim_start_matches(|sign: char| sign.is_ascii_digit())).collect()
 }
 
 /// The exit code, standard output and standard error of `check`. Every group here is new, so the
@@ -107,6 +123,14 @@ fn assert_fails(output: &Output, code: i32, named: &[&str]) {
 #[track_caller]
 fn assert_notes(output: &Output, named: &[&str]) {
     assert_fails(output, 0, named);
+}
+
+/// Asserts that a dry run has succeeded with a message that has these words. Returns the keys that
+/// it has listed.
+#[track_caller]
+fn keys_of_dry_run(output: &Output, named: &[&str]) -> Vec<String> {
+    assert_notes(&Output { stdout: Vec::new(), ..output.clone() }, named);
+    stdout(output).lines().map(str::to_owned).collect()
 }
 
 /// A line as `export` prints it.

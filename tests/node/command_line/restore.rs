@@ -1,10 +1,10 @@
 //! `restore`: adds what the map lacks, and undoes nothing.
 
 use super::{
-    Scratch, assert_fails, assert_notes, line, line_with, run_client, saved_forms, spawn, stderr,
-    stdout_of, ttl_secs,
+    Scratch, assert_fails, assert_notes, bare_records, keys_of_dry_run, line, line_with,
+    records_of, run_client, saved_forms, spawn, stderr, stdout_of, ttl_secs,
 };
-use crate::support::{Cluster, KIB, Node, wait_until};
+use crate::support::{Cluster, KIB, Node, next_millisecond, wait_until};
 use std::io::Write;
 use std::process::Output;
 
@@ -22,7 +22,7 @@ fn only_the_keys_that_the_map_lacks_are_written_and_each_other_is_counted() {
     let defaults = Scratch::new();
     defaults.file("overridden", "default");
     let node = Node::alone(&[("DEFAULTS_DIR", &defaults.path)]);
-    node.write("written", "new");
+    node.write("written", "old");
     node.write("deleted", "new");
     stdout_of(&node, &["del", "deleted"]);
     assert_eq!(node.request("DELETE", "/map/deleted-while-absent", b"").status, 404);
@@ -36,15 +36,19 @@ fn only_the_keys_that_the_map_lacks_are_written_and_each_other_is_counted() {
                   only a default";
 
     let bytes_before = node.count("storeBytes");
-    assert_notes(&restore(&node, &["--dry-run"], &backup), &[&format!("would restore {others}")]);
+    let look = restore(&node, &["--dry-run"], &backup);
+    assert_eq!(
+        keys_of_dry_run(&look, &[&format!("would restore {others}")]),
+        ["lost", "overridden"]
+    );
     assert_eq!(node.count("storeBytes"), bytes_before);
 
     assert_notes(&restore(&node, &[], &backup), &[&format!("restored {others}")]);
-    let restored = line("lost", "old") + &line("overridden", "old") + &line("written", "new");
-    assert_eq!(stdout_of(&node, &["export"]), restored);
+    let restored = line("lost", "old") + &line("overridden", "old") + &line("written", "old");
+    assert_eq!(records_of(&node, &[]), restored);
 
     assert_notes(&restore(&node, &[], &backup), &["restored 0 keys; kept 3 keys"]);
-    assert_eq!(stdout_of(&node, &["export"]), restored);
+    assert_eq!(records_of(&node, &[]), restored);
 }
 
 #[test]
@@ -94,8 +98,14 @@ fn a_key_that_is_written_or_deleted_while_the_input_is_read_stays_so() {
     node.write("key/0", "new");
     node.request("DELETE", "/map/key/1", b"");
 
-    let counts = "restored 19998 keys; kept 1 key that the map has; skipped 1 key removed";
-    assert_notes(&command.wait_with_output().unwrap(), &[counts]);
+    let counts = "restored 19998 keys; kept 1 key that the map has, 1 of them with other values; \
+                  skipped 1 key removed";
+    let output = command.wait_with_output().unwrap();
+    let said = stderr(&output);
+    assert!(
+        output.status.success() && said.contains(counts) && said.contains("\"key/0\""),
+        "{said}"
+    );
     assert_eq!([node.read("key/0"), node.read("key/1")], ["new", "(absent)"]);
 }
 
@@ -121,7 +131,7 @@ fn a_backup_is_read_however_it_was_saved() {
     for form in saved_forms(&backup) {
         let node = Node::alone(&[]);
         assert_notes(&run_client(&node, &["restore"], &form), &["restored 2 keys"]);
-        assert_eq!(stdout_of(&node, &["export"]), backup);
+        assert_eq!(records_of(&node, &[]), backup);
     }
 }
 
@@ -158,7 +168,7 @@ fn a_backup_that_fills_the_map_exactly_fits_twice() {
     let node = Node::alone(&[("MAX_STORE_BYTES", &limit), ("MAX_VALUE_BYTES", "300KiB")]);
     assert_notes(&restore(&node, &[], &backup), &["restored 1501 keys"]);
     assert_notes(&restore(&node, &[], &backup), &["restored 0 keys; kept 1501 keys"]);
-    assert_eq!(stdout_of(&node, &["export"]), backup);
+    assert_eq!(records_of(&node, &[]), bare_records(&backup));
 }
 
 #[test]
@@ -170,8 +180,9 @@ fn lasting_keys_are_restored_although_sessions_have_filled_the_map() {
         run_client(&node, &[&["import", "--dry-run"], ttl].concat(), flags.as_bytes())
     };
 
-    assert_fails(&dry_run(&["--ttl", "1h"]), 1, &["do not all fit"]);
-    assert_notes(&dry_run(&[]), &["would import 2 keys"]);
+    let refusal = dry_run(&["--ttl", "1h"]);
+    assert!(refusal.status.code() == Some(1) && stderr(&refusal).contains("do not all fit"));
+    assert_eq!(keys_of_dry_run(&dry_run(&[]), &["would import 2 keys"]), ["flags/a", "flags/b"]);
     assert_notes(&restore(&node, &[], &flags), &["restored 2 keys"]);
 }
 
@@ -248,6 +259,90 @@ fn a_token_for_reading_allows_only_the_dry_run() {
     let node = Node::alone(&[("API_READ_TOKEN_FILE", &token), ("API_TOKEN_FILE", &other)]);
     let backup = line("k", "v");
 
-    assert_notes(&restore(&node, &["--api-token-file", &token, "--dry-run"], &backup), &["1 key"]);
+    let look = restore(&node, &["--api-token-file", &token, "--dry-run"], &backup);
+    assert_eq!(keys_of_dry_run(&look, &["1 key"]), ["k"]);
     assert_fails(&restore(&node, &["--api-token-file", &token], &backup), 1, &["(403)"]);
+}
+
+#[test]
+fn it_names_the_lasting_keys_for_which_the_backup_has_other_values() {
+    let node = Node::alone(&[]);
+    node.write_fields((0..60).map(|number| format!("key/{number}=factory")));
+    node.write("same", "v");
+    node.write("session", "new");
+    let backup =
+        many_lines(60, "tuned") + &line("same", "v") + &line_with("session", "v", r#","ttl":"1h""#);
+
+    let look = restore(&node, &["--dry-run"], &backup);
+    assert!(keys_of_dry_run(&look, &["60 of them with other values"]).is_empty());
+    assert!(!stderr(&look).contains("key/"));
+
+    let said = stderr(&restore(&node, &["--with-ttl"], &backup));
+    assert!(said.contains("for 60 keys: \"key/0\", ") && said.contains("and 10 more;"), "{said}");
+    assert!(said.contains("--overwrite --prefix 'key/'") && !said.contains("\"s"), "{said}");
+}
+
+#[test]
+fn a_value_keeps_its_time_if_that_is_before_the_map_began() {
+    let earlier = Node::alone(&[]);
+    earlier.write("old", "v");
+    let backup = stdout_of(&earlier, &["export"]);
+    next_millisecond();
+
+    let node = Node::alone(&[]);
+    assert_notes(&restore(&node, &[], &backup), &["restored 1 key"]);
+    assert!(backup.contains("\"modifiedMs\":"), "{backup}");
+    assert_eq!(stdout_of(&node, &["export"]), backup);
+
+    earlier.write("recent", "v");
+    assert_notes(&restore(&node, &[], &stdout_of(&earlier, &["export"])), &["restored 1 key"]);
+    assert!(!stdout_of(&node, &["export", "recent"]).contains("modifiedMs"));
+}
+
+#[test]
+fn an_export_that_is_cut_off_anywhere_adds_its_whole_lines_and_fails() {
+    let source = Node::alone(&[]);
+    source.write_fields(["a=é", "b=é", "c=é"].map(str::to_owned));
+    let whole = stdout_of(&source, &["export"]);
+    let second_line = whole.find('\n').unwrap() + 1;
+
+    let node = Node::alone(&[]);
+    for end in second_line..whole.len() - 1 {
+        let output = run_client(&node, &["restore", "--dry-run"], &whole.as_bytes()[..end]);
+        assert_eq!(output.status.code(), Some(1), "{end}: {output:?}");
+        assert!(stderr(&output).contains("was cut off") && output.stdout.starts_with(b"a\n"));
+    }
+
+    let cut = &whole[..whole.len() - 10];
+    assert_fails(&restore(&node, &[], cut), 1, &["restored 2 keys", "was cut off"]);
+    assert_fails(&restore(&node, &[], &[cut, &whole].join("\n")), 2, &["line 3"]);
+
+    let [first, _, last] = Vec::from_iter(whole.split_inclusive('\n'))[..] else {
+        panic!("{whole}")
+    };
+    for passing in [
+        [&whole, &line("d", "v"), &whole].map(String::as_str).concat(),
+        [last, first].concat(),
+        last.to_owned(),
+    ] {
+        assert_notes(&restore(&node, &[], &passing), &["restored"]);
+    }
+    assert_notes(&run_client(&node, &["import"], first.as_bytes()), &["imported 1 key", "cut off"]);
+}
+
+#[test]
+fn a_servers_error_is_no_backup() {
+    let node = Node::alone(&[]);
+    let error = r#"{"error": {"code": 403, "message": "Access denied"}}"#;
+
+    assert_fails(&restore(&node, &[], error), 2, &["server's error", "--from object"]);
+    assert_eq!(node.count("startedEmpty"), 1);
+    assert_notes(&restore(&node, &["--from", "object"], error), &["restored 1 key"]);
+}
+
+#[test]
+fn a_guest_that_is_alone_confirms_nothing() {
+    let guest = Node::alone(&[("GUEST", "true"), ("READY_TIMEOUT", "0s")]);
+    let response = guest.request("POST", "/restore?k=k&replicas=ready&wait=10ms", b"v");
+    assert_eq!(response.status, 504, "{}", response.text());
 }

@@ -1,7 +1,9 @@
 //! The commands that read, write and follow values, their exit codes, and shell completion.
 
 use super::running::Running;
-use super::{assert_fails, assert_notes, help, run_client, stderr, stdout, stdout_of};
+use super::{
+    assert_fails, assert_notes, bare_records, help, run_client, stderr, stdout, stdout_of,
+};
 use crate::support::{Node, binary_path, clean_command, eventually, same};
 use std::fs;
 use std::path::Path;
@@ -58,7 +60,7 @@ fn invalid_combinations_of_arguments_are_named() {
         (&["ls", "a", "b"], "ls"),
         (
             &["put", "a", "b", "--prefix", "c"],
-            "--prefix is an option of get, watch, del, list, ls, du, export, mirror, import only",
+            "--prefix is an option of get, watch, del, list, ls, du, export, mirror, restore only",
         ),
         (&["get", "a", "--exec", "true"], "--exec is an option of watch, mirror only"),
         (&["get", "a", "--changed"], "--changed is an option of watch only"),
@@ -201,7 +203,8 @@ fn what_is_exported_can_be_imported() {
     assert!(!exported.contains("version") && !exported.contains("origin"), "no versions");
 
     // Blank lines between the records are ignored.
-    let few: String = exported.lines().take(3).map(|line| line.to_owned() + "\n\n").collect();
+    let few: String =
+        bare_records(&exported).lines().take(3).map(|line| line.to_owned() + "\n\n").collect();
     let imported = run_client(&to, &["import", "--ttl", "1h"], few.as_bytes());
     assert_notes(&imported, &["imported 3 keys"]);
 

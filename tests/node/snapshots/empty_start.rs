@@ -2,7 +2,8 @@
 
 use super::{Volume, status};
 use crate::support::{
-    Addresses, Cluster, Node, eventually, fresh_address, next_millisecond, run, same, wait_until,
+    Addresses, Cluster, Node, eventually, fresh_address, next_millisecond, run, run_with_input,
+    same, wait_until,
 };
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -17,16 +18,16 @@ fn check(server: &str) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
-/// The number of pods that report an empty start, once all have the map.
+/// The number of pods in which the map began empty, once all have the map.
 fn reports(nodes: &[Node]) -> usize {
     let has_started_empty = |node: &&Node| {
         node.wait_for_log("ready after");
         eventually("no problem is left", || same(node.problems(), String::new()));
 
-        let has_started_empty = node.count("startedEmpty") == 1;
+        // Every map here is less than a day old.
         let notes = check(&node.http.to_string());
-        assert_eq!(notes.matches(NOTE).count(), usize::from(has_started_empty), "{notes}");
-        has_started_empty
+        assert_eq!(notes.matches(NOTE).count(), 1, "{notes}");
+        node.count("startedEmpty") == 1
     };
     nodes.iter().filter(has_started_empty).count()
 }
@@ -145,6 +146,33 @@ fn a_pod_that_gave_up_waiting_reports_until_the_map_turns_up_and_a_guest_never_d
         node.wait_for("saved-key", "");
         assert_eq!(node.count("startedEmpty"), 0);
     }
+}
+
+#[test]
+fn every_pod_notes_an_empty_start_until_a_restore_even_after_a_rollout() {
+    let addresses = Cluster::addresses(3);
+    let notes_empty_start = |node: &Node| {
+        node.wait_until_ready();
+        let output = run(&["check", "--server", &node.http.to_string()], &[]);
+        String::from_utf8_lossy(&output.stderr).contains(NOTE)
+    };
+
+    let first = addresses.start(0, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0]))]);
+    assert!(notes_empty_start(&first));
+    first.write("seeded", "v");
+
+    let second = addresses.start(1, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0, 1]))]);
+    assert!(notes_empty_start(&second));
+
+    // The map lacks none of its keys, so only the mark can tell of this restore.
+    let backup = br#"{"key":"seeded","value":"v"}"#;
+    let restore = run_with_input(&["restore", "--server", &second.http.to_string()], &[], backup);
+    assert!(restore.status.success(), "{restore:?}");
+    assert!(!notes_empty_start(&first) && !notes_empty_start(&second));
+
+    drop(first);
+    let third = addresses.start(2, &[("SERVICE_DNS_NAME", &addresses.list_of(&[1, 2]))]);
+    assert!(!notes_empty_start(&third));
 }
 
 #[test]

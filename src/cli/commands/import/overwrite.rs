@@ -1,14 +1,17 @@
 //! `import`: writes the keys as they are read, over whatever the map has.
 
+use super::census::Census;
 use super::item::Item;
 use super::report::Report;
-use super::requests::{Request, send};
+use super::requests::{Findings, Request, send};
 use super::source::Source;
-use super::writer::{BatchWriter, Destination};
+use super::writer::{BatchWriter, Destination, Purpose};
+use crate::api::backfill::Found;
 use crate::cli::client::{ApiClient, map_target};
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::CommandResult;
 use crate::text::encoding::format_key_count;
+use std::collections::HashSet;
 
 /// Reads the file at `path`, or else standard input.
 pub fn import(line: &CommandLine, path: Option<&str>) -> CommandResult {
@@ -16,8 +19,8 @@ pub fn import(line: &CommandLine, path: Option<&str>) -> CommandResult {
     let client = &ApiClient::new(line)?;
     let input = source.open()?;
 
-    let mut map = Overwriter { client };
-    let mut writer = BatchWriter::new(line, Some(client), &mut map)?;
+    let mut map = Overwriter { client, snapshot: None };
+    let mut writer = BatchWriter::new(line, Purpose::Import, Some(client), &mut map)?;
     let read = source.read(input, &mut writer);
 
     let report = writer.report;
@@ -26,17 +29,58 @@ pub fn import(line: &CommandLine, path: Option<&str>) -> CommandResult {
     source.conclude(&report, summary)
 }
 
+/// Whether a write of the item could undo a logout, if its key has a tombstone.
+pub fn needs_living_key(item: &Item, line: &CommandLine) -> bool {
+    item.has_fixed_end && !line.has("with-ttl")
+}
+
 struct Overwriter<'a> {
     client: &'a ApiClient<'a>,
+    /// `None` for other input, which needs no such memory.
+    snapshot: Option<SnapshotKeys>,
+}
+
+/// What the import has done with a snapshot's keys so far. They have all fitted into the map, which
+/// bounds their number.
+struct SnapshotKeys {
+    written: Census,
+    deleted: HashSet<String>,
+}
+
+impl Overwriter<'_> {
+    /// Leaves out the items that would undo a logout.
+    fn without_ended_keys<'i>(
+        &self,
+        items: &'i [Item],
+        report: &mut Report,
+    ) -> CommandResult<Vec<&'i Item>> {
+        let is_own_deletion = |item: &Item| {
+            self.snapshot.as_ref().is_some_and(|keys| keys.deleted.contains(&item.key))
+        };
+        let (doubtful, mut wanted): (Vec<_>, Vec<_>) = items.iter().partition(|item| {
+            needs_living_key(item, self.client.command_line()) && !is_own_deletion(item)
+        });
+
+        send(self.client, Request::Ask, doubtful, report, &mut |items, response, report| {
+            for (item, found) in items.iter().zip(Findings::parse(response, items.len())?.of_keys) {
+                if found == Found::Tombstone { report.ended_early += 1 } else { wanted.push(item) }
+            }
+            Ok(())
+        })?;
+        Ok(wanted)
+    }
 }
 
 impl Destination for Overwriter<'_> {
     fn take(&mut self, items: &[Item], report: &mut Report) -> CommandResult {
-        let items = items.iter().collect();
+        let items = self.without_ended_keys(items, report)?;
         send(self.client, Request::Overwrite, items, report, &mut |items, response, report| {
             // After a 504 the keys are written, but too few replicas have confirmed them.
             if response.is_success() || response.status == 504 {
                 report.written += items.len();
+            }
+            if let Some(keys) = &mut self.snapshot {
+                items.iter().for_each(|item| keys.written.put(item));
             }
             response.require_success().map(drop)
         })?;
@@ -45,14 +89,26 @@ impl Destination for Overwriter<'_> {
         Ok(())
     }
 
-    fn uncount(&mut self, report: &mut Report) {
-        report.written = report.written.saturating_sub(1);
+    fn begin_snapshot(&mut self) {
+        let written = Census::new(usize::MAX);
+        self.snapshot = Some(SnapshotKeys { written, deleted: HashSet::new() });
+    }
+
+    fn withdraw(&mut self, key: &str, report: &mut Report) -> bool {
+        let was_written = self.snapshot.as_mut().is_some_and(|keys| keys.written.remove(key));
+        report.written -= usize::from(was_written);
+        was_written
     }
 
     fn delete(&mut self, key: &str) -> CommandResult {
         let response = self.client.delete(map_target([key]))?;
-        if response.status != 404 {
-            response.require_success()?;
+        if response.status == 404 {
+            return Ok(());
+        }
+
+        response.require_success()?;
+        if let Some(keys) = &mut self.snapshot {
+            keys.deleted.insert(key.to_owned());
         }
         Ok(())
     }

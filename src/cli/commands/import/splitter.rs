@@ -36,6 +36,8 @@ pub struct Splitter<'a> {
     line_number: usize,
     /// How often [`Splitter::next`] has been called.
     calls: usize,
+    /// Whether it has failed on a line that is the beginning of a JSON value.
+    has_refused_unfinished_line: bool,
 }
 
 pub enum NextPiece {
@@ -59,7 +61,7 @@ enum LineEnd {
 
 impl<'a> Splitter<'a> {
     pub fn new(input: BufReader<&'a mut dyn Read>, client: Option<&'a ApiClient<'a>>) -> Self {
-        Self { input, client, line_number: 0, calls: 0 }
+        Self { input, client, line_number: 0, calls: 0, has_refused_unfinished_line: false }
     }
 
     /// Whether [`Splitter::next`] may have to wait for more input.
@@ -79,7 +81,9 @@ impl<'a> Splitter<'a> {
                 return Ok(NextPiece::TooLong { line_number, max_value_bytes });
             }
 
-            let text = into_text(line, line_number)?;
+            let text = String::from_utf8(line).map_err(|error| {
+                self.refuse(&String::from_utf8_lossy(error.as_bytes()), line_number, NOT_TEXT)
+            })?;
             if text.trim().is_empty() {
                 continue;
             }
@@ -89,11 +93,24 @@ impl<'a> Splitter<'a> {
                 self.append_remaining_lines(&mut piece)?;
             }
             return match piece.syntax_error() {
-                Some(error) => Err(invalid_line(line_number, &piece.explain(&error))),
+                Some(error) => Err(self.refuse(&piece.text, line_number, &piece.explain(&error))),
                 None => Ok(NextPiece::Found(piece)),
             };
         }
         Ok(NextPiece::End)
+    }
+
+    fn refuse(&mut self, text: &str, line_number: usize, what_is_wrong: &str) -> CommandError {
+        let text = text.trim();
+        self.has_refused_unfinished_line =
+            !text.contains('\n') && Json::parse(text).is_err_and(|error| error.is_eof());
+        invalid_line(line_number, what_is_wrong)
+    }
+
+    /// Whether [`Splitter::next`] has failed only because the input is cut off within a line.
+    pub fn has_ended_within_line(&mut self) -> CommandResult<bool> {
+        let is_unfinished = self.has_refused_unfinished_line;
+        Ok(is_unfinished && self.input.fill_buf().map_err(unreadable)?.is_empty())
     }
 
     /// Whether the input holds more than one JSON document, given the `piece` that was just
@@ -192,7 +209,8 @@ impl<'a> Splitter<'a> {
                     break;
                 }
             }
-            piece.text += &into_text(line, self.line_number)?;
+            let not_text = |_| invalid_line(self.line_number, NOT_TEXT);
+            piece.text += str::from_utf8(&line).map_err(not_text)?;
         }
         Ok(())
     }
@@ -215,10 +233,6 @@ fn may_be_acceptable_record(line: &[u8], max_value_bytes: usize) -> bool {
 /// The error for a line. `what_is_wrong` completes the sentence, as in "is not JSON".
 pub fn invalid_line(line_number: usize, what_is_wrong: &str) -> CommandError {
     usage(format!("line {line_number} of the input {what_is_wrong}"))
-}
-
-fn into_text(line: Vec<u8>, line_number: usize) -> CommandResult<String> {
-    String::from_utf8(line).map_err(|_| invalid_line(line_number, NOT_TEXT))
 }
 
 /// One or more whole lines that should hold whole JSON values, the documents.

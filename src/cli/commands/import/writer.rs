@@ -1,6 +1,7 @@
 //! Takes the keys that a reader finds, sorts out those that nobody wants, and passes the others on
 //! in batches.
 
+use super::added_prefix::AddedPrefix;
 use super::item::{Batch, Item};
 use super::report::Report;
 use crate::api::MAX_TTL_MS;
@@ -17,23 +18,34 @@ pub trait Destination {
     /// Takes items whose keys are distinct.
     fn take(&mut self, items: &[Item], report: &mut Report) -> CommandResult;
 
-    /// A snapshot has another record for a key that was taken, so the key must not count twice.
-    fn uncount(&mut self, _report: &mut Report) {}
+    /// The input is a snapshot, in which a later record replaces an earlier one.
+    fn begin_snapshot(&mut self) {}
 
-    /// That record has no value.
-    fn delete(&mut self, key: &str) -> CommandResult;
+    /// A snapshot has another record for this key, which must not count twice. Returns whether the
+    /// key was taken.
+    fn withdraw(&mut self, key: &str, report: &mut Report) -> bool;
+
+    /// That record has no value, and the key was taken or on its way.
+    fn delete(&mut self, _key: &str) -> CommandResult {
+        Ok(())
+    }
 
     /// The input has a line for this key that is not taken, perhaps after others for the same key.
     fn skip(&mut self, _key: &str) {}
+}
 
-    /// Whether an exported default may become an ordinary value if the group has no defaults.
-    fn takes_defaults(&self) -> bool {
-        true
-    }
+/// What the input is taken for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// Any keys that the user wants written.
+    Import,
+    /// A backup, of which every line may be the last copy.
+    Restore,
 }
 
 pub struct BatchWriter<'a> {
     pub report: Report,
+    pub purpose: Purpose,
     destination: &'a mut dyn Destination,
     /// `None` in a dry run without a sidecar.
     client: Option<&'a ApiClient<'a>>,
@@ -41,9 +53,11 @@ pub struct BatchWriter<'a> {
     map_state: Option<MapState>,
     /// The `--ttl`: no key lives longer.
     max_ttl: Option<Duration>,
-    /// What is put before each key: the `--prefix`.
-    pub prefix: &'a str,
-    flag_check: FlagCheck,
+    /// Other keys are passed over: the `--prefix`.
+    selected_prefix: &'a str,
+    /// The `--add-prefix`.
+    added_prefix: AddedPrefix<'a>,
+    pub flag_check: FlagCheck,
     /// The items not yet passed on, sorted by key.
     batch: Batch,
 }
@@ -51,16 +65,19 @@ pub struct BatchWriter<'a> {
 impl<'a> BatchWriter<'a> {
     pub fn new(
         line: &'a CommandLine,
+        purpose: Purpose,
         client: Option<&'a ApiClient<'a>>,
         destination: &'a mut dyn Destination,
     ) -> CommandResult<Self> {
         Ok(Self {
             report: Report::default(),
+            purpose,
             destination,
             client,
             map_state: None,
             max_ttl: line.duration("ttl")?,
-            prefix: line.option("prefix").unwrap_or_default(),
+            selected_prefix: line.option("prefix").unwrap_or_default(),
+            added_prefix: AddedPrefix(line.option("add-prefix").unwrap_or_default()),
             flag_check: FlagCheck::new(line),
             batch: Batch::default(),
         })
@@ -70,9 +87,13 @@ impl<'a> BatchWriter<'a> {
         self.client
     }
 
-    /// The key in the sidecar for a key of the input.
-    pub fn with_prefix(&self, key: &str) -> String {
-        [self.prefix, key].concat()
+    /// The key in the sidecar for a key of the input; `None` if the key is not selected.
+    pub fn key_in_map(&mut self, key: &str, line_number: usize) -> CommandResult<Option<String>> {
+        if !key.starts_with(self.selected_prefix) {
+            self.report.has_other_keys = true;
+            return Ok(None);
+        }
+        self.added_prefix.join(key, line_number, &mut self.report).map(Some)
     }
 
     /// The time that a key has left. If the sidecar's clock is behind the one that has set the
@@ -126,7 +147,7 @@ impl<'a> BatchWriter<'a> {
     /// value would hide the group's own default for good. But a group without defaults could get
     /// the key in no other way.
     pub fn add_default(&mut self, item: Item) -> CommandResult {
-        let becomes_value = self.destination.takes_defaults()
+        let becomes_value = self.purpose == Purpose::Import
             && self.map_state()?.is_some_and(|map| map.has_no_defaults);
         if !becomes_value {
             self.report.has_keys = true;
@@ -141,13 +162,19 @@ impl<'a> BatchWriter<'a> {
         self.add(item)
     }
 
-    /// Takes back the item that was added for this key. An item that is written already stays in
-    /// the sidecar.
-    pub fn withdraw(&mut self, key: &str) {
-        match self.search(key) {
-            Ok(index) => self.batch.remove(index),
-            Err(_) => self.destination.uncount(&mut self.report),
-        }
+    pub fn begin_snapshot(&mut self) {
+        self.destination.begin_snapshot();
+    }
+
+    /// Takes back the item that was added for this key, and returns whether there was one. An item
+    /// that is written already stays in the sidecar.
+    pub fn withdraw(&mut self, key: &str) -> bool {
+        let Ok(index) = self.search(key) else {
+            return self.destination.withdraw(key, &mut self.report);
+        };
+
+        self.batch.remove(index);
+        true
     }
 
     /// Deletes a key that was withdrawn, since the sidecar may have an earlier value from the input.

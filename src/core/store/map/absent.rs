@@ -1,20 +1,30 @@
 //! The deletion of a key that has no value here. The key may have been lost with an earlier map and
-//! live on in a backup or a mirror, or be on a node that is switched off. No node can rule that out,
-//! so the key gets a tombstone all the same.
+//! live on in a backup or a mirror, or be on a node that is switched off. No node can rule that
+//! out, so the key gets a tombstone all the same.
 //!
 //! Most such keys have never existed. So their tombstones are [blind](Entry::is_blind): they have a
 //! share of the [quota](crate::core::store::quota) to themselves, and to a later write the key is
-//! still new. If the share is full, the deletion is *forgotten*, and sets the [`ForgottenMark`].
+//! still new. If the share is full, the deletion is *forgotten*, and sets [`Mark::Forgotten`].
 //! Evicting older tombstones instead would free nothing, since the peers would send them back.
 
 use super::{LocalChange, Observer, Store};
 use crate::core::store::digest::key_hash;
-use crate::core::store::entry::{Entry, cost_of};
-use crate::core::store::forgotten::{ForgottenMark, Remembrance};
+use crate::core::store::entry::{Entry, tombstone_cost};
+use crate::core::store::marks::Mark;
 use crate::core::store::time::WallTime;
 
-/// The mark is renewed at most this often, so that a flood of deletions causes no traffic.
+/// A mark is renewed at most this often, so that a flood of deletions causes no traffic.
 const RENEW_MARK_AFTER_MS: u64 = 60_000;
+
+/// What has become of the deletion of absent keys.
+#[must_use]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub enum Remembrance {
+    #[default]
+    Remembered,
+    /// There was no room for the tombstone of some key.
+    Forgotten,
+}
 
 impl Store {
     /// Gives each of these keys, which have no value, a tombstone of this moment. One from earlier
@@ -58,41 +68,33 @@ impl Store {
         }
 
         if remembrance == Remembrance::Forgotten {
-            self.set_forgotten_mark(wall);
+            self.set_mark(Mark::Forgotten, wall);
         }
         remembrance
     }
 
-    pub fn forgotten_mark(&self) -> Option<ForgottenMark> {
-        let entry = self.entry(ForgottenMark::KEY)?;
-        Some(ForgottenMark { set_at: entry.version.timestamp() })
+    /// Whether some pod has set the mark within the tombstone TTL.
+    pub fn has_mark(&self, mark: Mark) -> bool {
+        self.entry(mark.key()).is_some()
     }
 
-    /// The last place in the share is kept for the mark.
+    /// The last place in the share is kept for the mark of a forgotten deletion.
     fn has_room_for_blind_tombstone(&self, key: &str) -> bool {
-        let cost = tombstone_cost(key) + tombstone_cost(ForgottenMark::KEY);
+        let cost = tombstone_cost(key) + tombstone_cost(Mark::Forgotten.key());
         self.totals().admits_blind_tombstones(cost, self.write_limit().bytes)
     }
 
-    fn set_forgotten_mark(&mut self, wall: WallTime) {
+    pub(super) fn set_mark(&mut self, mark: Mark, wall: WallTime) {
         let now = self.cluster_time(wall);
-        let renew_after_ms = RENEW_MARK_AFTER_MS.min(self.limits.tombstone_ttl_ms / 2);
-        let is_due = match self.forgotten_mark() {
-            Some(mark) => now.ms_since(mark.set_at) >= renew_after_ms,
-            None => tombstone_cost(ForgottenMark::KEY) <= self.room(),
-        };
-        if !is_due {
-            return;
-        }
+        let current = self.entry(mark.key()).map(|entry| entry.version);
 
-        let current = self.entry(ForgottenMark::KEY).map(|entry| entry.version);
-        if let Some(version) = self.clock.next(wall, current) {
-            self.replace_locally(key_hash(ForgottenMark::KEY), ForgottenMark::entry(version), now);
+        let renew_after_ms = RENEW_MARK_AFTER_MS.min(self.limits.tombstone_ttl_ms / 2);
+        let is_due = match current {
+            Some(version) => now.ms_since(version.timestamp()) >= renew_after_ms,
+            None => tombstone_cost(mark.key()) <= self.room(),
+        };
+        if is_due && let Some(version) = self.clock.next(wall, current) {
+            self.replace_locally(key_hash(mark.key()), mark.entry(version), now);
         }
     }
-}
-
-fn tombstone_cost(key: &str) -> u64 {
-    let (value_bytes, expires) = (0, false);
-    cost_of(key.len(), value_bytes, expires)
 }
