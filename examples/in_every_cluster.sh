@@ -27,16 +27,6 @@ sidecar() {
     pod=$(ready_pod) && at_site exec "$pod" -c gossip-sidecar -- /gossip-sidecar "$@"
 }
 
-# For a day, `check` notes that the map began empty. That does not fail it, since the group may be new.
-check_pods() {
-    local said status
-    said=$(sidecar check --service "$group-gossip" 2>&1)
-    status=$?
-
-    echo "$said"
-    [[ $status = 0 && $said != *'the map began empty'* ]]
-}
-
 check_last_backup() {
     local state is_suspended scheduled succeeded
     state=$(at_site get cronjob "$group-gossip-backup" \
@@ -54,28 +44,53 @@ check_last_backup() {
     fi
 }
 
-# Each backup names the lost maps that are not restored yet, so this outlasts that day, and any rollout.
-check_lost_maps() {
-    local pods newest log
+# Prints the log of the newest Job that has saved the map, or nothing if no such pod is left. An undo saves nothing.
+newest_backup_log() {
+    local columns='name:.metadata.name,first:.spec.initContainers[*].name,last:.spec.containers[*].name' pods pod log
     pods=$(at_site get pods -l "gossip-sidecar/guest-of=$group" --field-selector status.phase=Succeeded \
-        --sort-by .metadata.creationTimestamp --no-headers -o 'custom-columns=name:.metadata.name,container:.spec.containers[0].name') || return
+        --sort-by .metadata.creationTimestamp --no-headers -o "custom-columns=$columns") || return
+    pods=$(awk '/[ ,]keep([ ,]|$)/ { newest_first = $1 " " newest_first } END { print newest_first }' <<<"$pods")
 
-    newest=$(awk '$2 == "keep" { name = $1 } END { print name }' <<<"$pods")
-    [ -n "$newest" ] || return 0
+    for pod in $pods; do
+        log=$(at_site logs "$pod" -c keep) || return
+        if grep -q '^saved ' <<<"$log"; then
+            echo "$log"
+            return
+        fi
+    done
+}
 
-    log=$(at_site logs "$newest" -c keep) || return
-    ! grep 'the map was lost' <<<"$log"
+# A new map and a lost one both begin empty. Only the lineage in the backups tells them apart, and that outlasts any rollout.
+check_for_loss() {
+    local said_by_check=$1 log saved present
+    log=$(newest_backup_log) || return
+    if [ -z "$log" ]; then
+        [[ $said_by_check != *'the map began empty'* ]] || fail "no backup's log is left to tell whether the map is new or was lost"
+        return
+    fi
+
+    saved=$(sed -nE 's/^saved .*[_ ]([0-9a-f]{12})[_,].*/\1/p' <<<"$log")
+    present=$(sidecar stats | sed -n 's/^lineage=//p') || return
+    if [ -z "$present" ]; then
+        fail "the sidecar does not name its map's lineage: upgrade it"
+    elif [ "$saved" != "$present" ]; then
+        fail "the map was lost after the last backup: restore it"
+    else
+        ! grep '^the map was lost' <<<"$log"
+    fi
 }
 
 check_site() {
-    local status=0
+    local status=0 said
 
     # A site that is offline would otherwise use up the timeout of each check.
     at_site get service "$group-gossip" >/dev/null || return
 
-    check_pods || status=1
+    said=$(sidecar check --service "$group-gossip" 2>&1) || status=1
+    grep -v 'the map began empty' <<<"$said"
+
     check_last_backup || status=1
-    check_lost_maps || status=1
+    check_for_loss "$said" || status=1
     return $status
 }
 

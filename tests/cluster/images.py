@@ -75,7 +75,7 @@ def make_all(binary, release):
     make(["pause:1"], shell, ["sleep", "inf"], user="65535")
     make(["mesh:1"], shell | {"/mesh": SCRIPTS / "mesh.sh"} | with_libraries("/sbin/ip", shutil.which("ip")), ["/mesh"])
 
-    # The stock image of deploy/backup. Its shell finds the other tools in itself.
+    # The stock image of the last release's deploy/backup. Its shell finds the other tools in itself.
     make(["busybox:1.37"], shell | {f"/bin/{tool}": shutil.which("busybox") for tool in ["cat", "ls"]}, ["sh"])
 
     # The examples' applications, and the placeholder of k8s-deploy.yaml.

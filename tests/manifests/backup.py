@@ -39,7 +39,6 @@ INSTALL = ["sidecar", "backup"]
 IMAGES = [{"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar", "newTag": "9"}]
 BACKUP_LABEL = "gossip-sidecar/backup-of"
 OLDEST_KUBERNETES = "1.29"
-SHELL_IMAGE = "busybox:1.37"
 
 
 def is_of_backup(document):
@@ -88,7 +87,7 @@ def check_fits_group(text, objects):
     expected = {
         "claim": claim["metadata"]["name"],
         "key": volume_of(main, "gossip-key"),
-        "images": {(False, init_container(main)["image"]), (True, SHELL_IMAGE)},
+        "images": {(False, init_container(main)["image"])},
         "settings": [settings_of(main)["CLUSTER"], settings_of(main)["PEER_PORT"], service["metadata"]["name"]],
     }
     same(f"{text}: both Jobs fit the group", [references(it) for it in jobs_in(objects)], [expected] * 2)
@@ -191,7 +190,7 @@ def test_the_manuals_other_patches_leave_the_backup_alone():
     unpatched = backup_in(kustomize(layer(application, components)))
 
     for documented in documented_patches("target"):
-        patches = [it for it in documented if "backup-of" not in str(it["target"])]
+        patches = [it for it in documented if "backup" not in str(it["target"])]
         if patches and "my-shop-v2-gossip" not in str(patches):
             found = backup_in(kustomize(layer(application, components, patches=patches)))
             same(f"a patch for {patches[0]['target']} leaves the backup alone", found, unpatched)
@@ -211,22 +210,28 @@ def test_the_backup_has_room_for_the_size_that_the_manual_promises():
 
 def test_the_upload_and_the_patches_in_the_components_comment_apply():
     comment = "".join(re.findall(r"^#(   .*\n)", (FOLDER / "kustomization.yaml").read_text().partition("these patches")[2], re.MULTILINE))
-    upload = yaml.safe_load(block("docs/INSTALL.md", "UPLOAD"))
-    found = kustomize(layer([shop()], INSTALL, patches=upload + yaml.safe_load(textwrap.dedent(comment))))
+    upload = yaml.safe_load(block("docs/INSTALL.md", "rclone"))
+    found = kustomize(layer([shop()], INSTALL, images=IMAGES, patches=yaml.safe_load(textwrap.dedent(comment)) + upload))
 
-    for job in jobs_in(found):
-        [keep] = pod_of(job)["spec"]["containers"]
-        variables = {it["name"]: it.get("value") for it in keep["env"]}
-        check(variables["UPLOAD"] and "POD" in variables and "command" in keep, "the upload is added to the script's container", keep)
-        same("on OpenShift, no id is left", re.findall(r"runAsUser|runAsGroup|fsGroup\b", str(job)), [])
-
-    claim, _, restore = backup_in(found)
+    claim, backup, restore = backup_in(found)
+    for cronjob in [backup, restore]:
+        kubernetes_validate.validate(cronjob, OLDEST_KUBERNETES, strict=True)
+        same("on OpenShift, no id is left", re.findall(r"runAsUser|runAsGroup|fsGroup\b", str(cronjob)), [])
     same("the claim is larger", claim["spec"]["resources"]["requests"]["storage"], "5Gi")
-    same("the new schedule does not start a restore", restore["spec"]["suspend"], True)
+    same("only the backup gets the new schedule", [it["spec"]["schedule"] for it in [backup, restore]], ["17 */6 * * *", "0 0 31 2 *"])
 
-    limits = [(it["name"], it["resources"]["limits"]["memory"]) for it in containers_of(restore["spec"]["jobTemplate"])]
-    expected = [("gossip-sidecar", "68Mi"), ("choose", "128Mi"), ("restore", "32Mi"), ("export", "128Mi"), ("keep", "128Mi")]
-    same("the restore's steps keep their order, and fit a small quota", limits, expected)
+    job, restore = jobs_in(found)
+    _, keep = pod_of(job)["spec"]["initContainers"]
+    [uploader] = pod_of(job)["spec"]["containers"]
+    same("the backup is made before the upload", [keep["args"][0], keep["image"]], ["backup", "registry.example.com/gossip-sidecar:9"])
+    check({"name": "KEEP", "value": "56"} in keep["env"], "with the patch's KEEP", keep)
+    check({"name": "SITE", "value": "north"} in uploader["env"], "the upload gets the patch's SITE", uploader)
+
+    is_pinned = re.fullmatch(r"rclone/rclone:[\d.]+", uploader["image"]) and uploader["imagePullPolicy"] == "IfNotPresent"
+    check(is_pinned, "its image is pulled only once", uploader)
+
+    limits = [(it["name"], it["resources"]["limits"]["memory"]) for it in containers_of(restore)]
+    same("the restore fits a small quota", limits, [("gossip-sidecar", "68Mi"), ("keep", "32Mi")])
 
 
 def test_the_manifests_are_complete_without_kustomize():
@@ -242,17 +247,13 @@ def test_the_manifests_are_complete_without_kustomize():
     keepers = {"argocd.argoproj.io/sync-options": "Prune=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
     same("no tool prunes the claim", claim["metadata"]["annotations"], keepers | {"helm.sh/resource-policy": "keep"})
 
-    # The kubelet expands only the names of variables, which are in upper case.
-    [keep] = pod_of(cronjob["spec"]["jobTemplate"])["spec"]["containers"]
-    same("neither Flux nor the kubelet changes the script", re.findall(r"\$\{|\$\$|\$\([A-Z_]+\)", keep["command"][-1]), [])
-
 
 def test_the_command_for_a_helm_release_names_the_registry():
     edit = block("docs/HELM.md", "backup.yaml").partition(" |\n")[0].replace("gossip-sidecar/deploy", "deploy")
     jobs = jobs_in(objects_in(run("sh", "-c", edit, cwd=ROOT)))
 
     images = {it["image"].partition(":")[0] for job in jobs for it in containers_of(job)}
-    same("each container of the sidecar's image pulls it from there", images, {"registry.example.com/gossip-sidecar", "busybox"})
+    same("each container pulls the sidecar's image from there", images, {"registry.example.com/gossip-sidecar"})
 
 
 with suite("backup"):

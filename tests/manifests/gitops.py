@@ -178,6 +178,10 @@ def test_the_claims_join_the_workloads_wave():
 
         same(f"{'with' if patch else 'without'} the patch, both claims' wave is {wave}", [it.get(WAVE) for it in annotations], [wave] * 2)
         same("and Argo CD prunes neither", [it["argocd.argoproj.io/sync-options"] for it in annotations], ["Prune=false"] * 2)
+        same("nor deletes one with the application", [it["helm.sh/resource-policy"] for it in annotations], ["keep"] * 2)
+
+        cronjobs = of_kind("CronJob", deploy(nested(document, NESTED + patch)))
+        same("the CronJobs have that wave too", [it["metadata"].get("annotations", {}).get(WAVE) for it in cronjobs], [wave] * 2)
 
 
 class QuietHandler(http.server.SimpleHTTPRequestHandler):

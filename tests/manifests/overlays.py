@@ -135,6 +135,7 @@ def test_nothing_of_the_users_changes():
 def test_the_claim_lands_beside_the_workload():
     theirs = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "uploads"}}
     never_pruned = {"argocd.argoproj.io/sync-options": "Prune=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
+    never_pruned["helm.sh/resource-policy"] = "keep"
 
     for kind, sidecar in SIDECAR_FOR.items():
         for namespace, fields in [(None, {}), ("2024", {}), ("prod", {"namePrefix": "new-"}), ("prod", {"namespace": "staging"})]:

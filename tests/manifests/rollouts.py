@@ -7,7 +7,12 @@ The last line is the verdict: "rollouts: N passed, N failed".
 from application import check_refusal, workload
 from harness.commands import output_of
 from harness.manifests import layer, try_to_install, try_to_kustomize
-from harness.pages import CLUSTER_INSTALL, ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL
+from harness.pages import (
+    CLUSTER_INSTALL,
+    ONE_NODE_INSTALL,
+    SEVERAL_NODES_INSTALL,
+    UNTOUCHED_NODES_INSTALL,
+)
 from harness.report import run_tests, same, suite, tests_in
 
 REFUSAL = "every rollout loses the map"

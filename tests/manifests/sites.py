@@ -16,7 +16,13 @@ from harness.manifests import (
     render_install,
     try_to_install,
 )
-from harness.pages import CLUSTER_INSTALL, ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL, block
+from harness.pages import (
+    CLUSTER_INSTALL,
+    ONE_NODE_INSTALL,
+    SEVERAL_NODES_INSTALL,
+    UNTOUCHED_NODES_INSTALL,
+    block,
+)
 from harness.report import check, run_tests, same, suite, tests_in
 
 SITES = {"several nodes": SEVERAL_NODES_INSTALL, "one node": ONE_NODE_INSTALL, "untouched nodes": UNTOUCHED_NODES_INSTALL}

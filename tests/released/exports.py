@@ -38,6 +38,8 @@ def by_key(exported):
     """The lines of an export by their keys. Both forms of an expiry become the minutes that are left, rounded to tens."""
     lines = [json.loads(line) for line in exported.splitlines()]
     for line in lines:
+        for member in ["modifiedMs", "exportBegins", "exportEnds"]:
+            line.pop(member, None)
         if "ttl" in line:
             line["expiresMs"] = round((line["expiresMs"] / 1000 - time.time()) / 60, -1)
             line["ttl"] = round(int(line["ttl"].removesuffix("ms")) / 60_000, -1)

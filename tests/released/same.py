@@ -459,7 +459,13 @@ def command_line(binary, place, on_socket=False):
         for number, command in enumerate(COMMANDS):
             stdin = command[-1] if isinstance(command[-1], bytes) else b""
             words = [word for word in command if isinstance(word, str)]
+            if words[0] == "import" and binary != OLD:
+                # The changelog's step. Without it, all later commands would find other keys.
+                words = ["--add-prefix" if word == "--prefix" else word for word in words]
+
             code, out, err = run(binary, [*words, *server], stdin=stdin)
+            if words[0] == "export":
+                out = re.sub(rb',"(modifiedMs|exportBegins|exportEnds)":\w+', b"", out)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
             # The tombstones that `du` counts are those of the whole map, of which some expire.

@@ -8,10 +8,8 @@ Usage: tests/released/samples.py VERSION NEW-BINARY         The last line is the
 import contextlib
 import json
 import os
-import re
 import subprocess
 import sys
-import textwrap
 import time
 from pathlib import Path
 from urllib.parse import quote
@@ -253,16 +251,11 @@ def check_change_log(folder, log_format):
         check_values(f"{log_format} log: rewind.sh finds the old values", node, VALUES)
 
 
-def back_up(node, folder, **variables):
-    """One run of deploy/backup: the export, and the script that names the file and removes old ones."""
-    [(_, script)] = re.findall(r"^( *)- \|\n((?:\1 .*\n|\n)+)", (ROOT / "deploy/backup/backup.yaml").read_text(), re.MULTILINE)
-    script = textwrap.dedent(script).replace("/var/tmp", str(FILES)).replace("127.0.0.1:4747", f"{node.ip}:8081")
-    settings = {"PATH": os.environ["PATH"], "POD": "pod", "KEEP": "14", "UPLOAD": ""}
-    settings |= {"MY_NODE_NAME": "node", "MY_POD_NAMESPACE": "shop", "CLUSTER": "my-shop"} | variables
-
-    command(node, "export", "--no-defaults", "--output", FILES / "exported")
-    subprocess.run(["sh", "-ec", script, "keep"], cwd=folder, env=settings, check=True, stdout=subprocess.DEVNULL)
-    (FILES / "exported").unlink()
+def back_up(node, folder, *options):
+    """As in the pod of deploy/backup."""
+    pod = {"MY_NODE_NAME": "node", "MY_POD_NAMESPACE": "shop", "CLUSTER": "my-shop"}
+    code, _, complaint = run(BINARY, ["backup", folder, *options, "--server", f"{node.ip}:8081"], pod)
+    assert code == 0, complaint
 
 
 def serials_in(folder):
@@ -277,7 +270,7 @@ def write_backups(folder):
 
 
 def check_backups(folder):
-    stored = {file: file.read_bytes() for file in sorted(folder.iterdir())}
+    stored = {file: file.read_bytes() for file in sorted(folder.glob("*.ndjson"))}
 
     for file, values in zip(stored, [VALUES, VALUES | CHANGES], strict=True):
         with ready_node() as node:
@@ -290,16 +283,16 @@ def check_backups(folder):
         compare("backups: the next run continues the numbers", [1, 2, 3], serials_in(folder))
         compare("backups: and keeps the stored files", stored, {file: file.read_bytes() for file in folder.iterdir()})
 
-        back_up(node, folder, KEEP="1")
+        back_up(node, folder, "--keep=1")
         compare("backups: the last stored file is held, since this is another map", [2, 4], serials_in(folder))
 
 
 def write_backups_of_lost_maps(folder):
-    """Three maps leave one backup each. The first is given up, so it is settled, and an upload names the site."""
-    for variables in [{}, {"GIVE_UP": "1", "UPLOAD": "true"}, {}]:
+    """Three maps leave one backup each. The first is given up, so it is settled."""
+    for options in [[], ["--give-up=1"], []]:
         with ready_node() as node:
             apply(node, VALUES)
-            back_up(node, folder, **variables)
+            back_up(node, folder, *options)
 
     assert len(list(folder.glob("*.settled"))) == 1 and (folder / ".site").exists()
 
@@ -310,10 +303,15 @@ def check_backups_of_lost_maps(folder):
     with ready_node() as node:
         command(node, "restore", min(folder.glob("*.ndjson")))
         check_values("lost maps: the settled backup is restored whole", node, VALUES)
-        back_up(node, folder, KEEP="1", UPLOAD=f'echo "$SITE" >"{FILES}/uploaded-for"')
+        back_up(node, folder, "--keep=1")
 
     compare("lost maps: the settled backup rotates, and the others are held", [2, 3, 4], serials_in(folder))
-    compare("lost maps: the site keeps its name", site, (FILES / "uploaded-for").read_text())
+    compare("lost maps: the site keeps its name", site, (folder / ".site").read_text())
+
+    with ready_node() as node:
+        command(node, "restore", folder)
+        check_values("lost maps: a restore of the folder takes them", node, VALUES)
+    compare("lost maps: and settles them", 3, len(list(folder.glob("*.settled"))))
 
 
 # The folder in a sample, the first release that has it, its two functions, and their further arguments.

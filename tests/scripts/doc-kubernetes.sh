@@ -24,8 +24,6 @@ kubectl() {
     local arguments=("$@") previous=
     while [ $# -gt 0 ] && [ "$1" != -- ]; do
         case "$previous $1" in
-        '-l job-name='*) ;;
-        *' --from=cronjob/'*) rendered "name: ${1#*/}" ;;
         '-l '*) rendered "${1/=/: }" ;;
         '-c '* | *' deployment/'*) rendered "name: ${1#*/}" ;;
         'generic '* | 'secret '*-*) rendered "secretName: $1" ;;
@@ -37,15 +35,11 @@ kubectl() {
     case ${arguments[*]} in
     'exec '*' -- /gossip-sidecar check --service '*) rendered "name: $5" && "$binary" check --service "$net.1:8081" ;;
     'exec '*' -- /gossip-sidecar '*) CLIENT_BIND=$net.1 CLIENT_PORT=8081 "$binary" "${@:3}" ;;
-    'exec job/'*' -c keep -- '*) ;;
     'exec '*) false ;;
     'create secret '*) command kubectl "${arguments[@]}" --dry-run=client -o yaml | tee secret.yaml ;;
     'get secret '*) command kubectl label --local -f secret.yaml read=yes "${arguments[@]:3}" ;;
     'kustomize '*) cat "$scratch/rendered.yaml" ;;
     'get pods '*) echo deployment/my-shop ;;
-    # tests/cluster runs the Jobs. Here the command only has to give the next one its input.
-    'create job '*' --dry-run=client '*) cat "$root/deploy/job.yaml" ;;
-    'set env --local '* | 'patch --local '*) command kubectl "${arguments[@]}" ;;
     'apply -f -' | 'create -f -') grep -c '^kind: ' ;;
     esac
 }
@@ -61,6 +55,7 @@ docker() {
 
 # tests/cluster runs these.
 helm() { :; }
+gossip-sidecar/deploy/backup/job.sh() { rendered "name: $1-gossip-backup" && "$binary" "${@:2}" --help; }
 
 # way-back.sh runs this one. Here it only has to give the next command its input.
 examples/rewind.sh() { "$binary" export greeting --server "$net.1:8081"; }
@@ -120,7 +115,7 @@ grep -h 'name: my-shop-green$' "$scratch"/blocks/*.out.yml >>"$scratch/rendered.
 
 # The commands for backups name what that component adds, and read a file of the clone and an earlier export.
 echo 'components: [../gossip-sidecar/deploy/sidecar, ../gossip-sidecar/deploy/backup]' | render |
-    grep -E 'backup|restore|guest-of|name: keep' >>"$scratch/rendered.yaml"
+    grep -E 'backup|restore|guest-of' >>"$scratch/rendered.yaml"
 ln -s ../gossip-sidecar .
 echo '{"key":"exported","value":"earlier"}' >map.ndjson
 
@@ -151,7 +146,7 @@ for script in "$scratch"/blocks/*.sh; do
         source "$script"
     ) </dev/null >/dev/null 2>"$scratch/errors"
     status=$?
-    complaints=$(grep -vE '^gossip-sidecar: (.*\b1 key|the map began empty)' "$scratch/errors")
+    complaints=$(grep -vE '^gossip-sidecar: (.*\b1 key|would restore 0 keys|the map began empty)' "$scratch/errors")
     same "$status$complaints" 0 "the commands of $(basename "$script" .sh)"
 done
 finish

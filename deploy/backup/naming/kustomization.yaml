@@ -14,12 +14,15 @@ replacements:
   - source: {kind: MainWorkload, fieldPath: "spec.template.spec.initContainers.[name=gossip-sidecar].image"}
     targets:
       - select: *cronjob
-        # The name is a regular expression.
-        fieldPaths: ["spec.jobTemplate.spec.template.spec.initContainers.[name=gossip-sidecar|export|restore].image"]
+        fieldPaths:
+          - spec.jobTemplate.spec.template.spec.initContainers.0.image
+          - spec.jobTemplate.spec.template.spec.containers.0.image
   - source: {kind: MainWorkload, fieldPath: "spec.template.spec.initContainers.[name=gossip-sidecar].imagePullPolicy"}
     targets:
       - select: *cronjob
-        fieldPaths: ["spec.jobTemplate.spec.template.spec.initContainers.[name=gossip-sidecar|export|restore].imagePullPolicy"]
+        fieldPaths:
+          - spec.jobTemplate.spec.template.spec.initContainers.0.imagePullPolicy
+          - spec.jobTemplate.spec.template.spec.containers.0.imagePullPolicy
   - source: {kind: MainWorkload, fieldPath: "spec.template.spec.initContainers.[name=gossip-sidecar].env.[name=PEER_PORT]"}
     targets:
       - select: *cronjob

@@ -1,4 +1,4 @@
-"""The component deploy/backup, and the manual's commands that restore one of its files."""
+"""The component deploy/backup, and the manual's commands that restore a map or undo a mistake."""
 
 import json
 import re
@@ -8,14 +8,15 @@ import writes
 import yaml
 from case import case
 from cases.snapshots import offer_folder
-from harness import ROOT
-from harness.pages import CLUSTER_INSTALL, block
-from project import yaml_block
+from harness.commands import attempt
+from harness.pages import CLUSTER_INSTALL, block, inline_code
+from project import RELEASE, yaml_block
 from waits import until
 
 PAGE = "docs/OPERATIONS.md"
-FIRST_BACKUP = block("docs/INSTALL.md", "job=my-shop-backup")
-RESTORE = block(PAGE, "job=my-shop-restore")
+FIRST_BACKUP = block("docs/INSTALL.md", "job.sh my-shop backup")
+RESTORE = block(PAGE, "job.sh my-shop restore\n")
+LOOK, UNDO = block(PAGE, "--overwrite").splitlines()
 CRONJOB = "my-shop-gossip-backup"
 
 RESTRICTED = {
@@ -47,7 +48,7 @@ def make_quiet(_, pod):
     pod["terminationGracePeriodSeconds"] = 1
 
 
-def install(group, *edits, patches=()):
+def install(group, *edits, patches=(), kustomization=CLUSTER_INSTALL):
     group.kubectl("label", "namespace", group.namespace, "pod-security.kubernetes.io/enforce=restricted")
     offer_folder(group, Path("/var/lib/volumes", group.namespace), group.rack.labels, claim=CRONJOB)
     group.create_key()
@@ -56,7 +57,7 @@ def install(group, *edits, patches=()):
     for edit in [*edits, restrict]:
         group.edit(edit)
     group.set_replicas(2)
-    group.write("kustomization.yaml", yaml.safe_load(CLUSTER_INSTALL) | {"patches": list(patches)})
+    group.write("kustomization.yaml", yaml.safe_load(kustomization) | {"patches": list(patches)})
     group.apply()
 
 
@@ -73,16 +74,11 @@ def back_up(group):
 
 
 def restored_in(log):
-    return [int(it) for it in re.findall(r"^restoring (\d+)_", log, re.MULTILINE)]
+    return [int(it) for it in re.findall(r": restoring (\d+)_", log)]
 
 
-def run_with_variable(group, assignment):
-    """Runs the manual's command that gives a Job this variable, with this value. Returns the Job's log."""
-    [example] = re.findall(rf"\b{assignment.partition('=')[0]}=\w+(?= \|)", (ROOT / PAGE).read_text())
-    [job] = re.findall(r"job.batch/(\S+) created", group.paste(block(PAGE, example).replace(example, assignment)))
-
-    group.kubectl("wait", "--for=condition=complete", f"job/{job}", "--timeout=3m")
-    return group.kubectl("logs", f"job/{job}", "--all-containers")
+def listed_in(log):
+    return [int(it) for it in re.findall(r": backup (\d+): \S+ has \d+ keys$", log, re.MULTILINE)]
 
 
 def lose_map(group):
@@ -90,6 +86,13 @@ def lose_map(group):
     group.kubectl("scale", group.workload, "--replicas=0")
     group.kubectl("delete", "pods", "--selector=gossip-sidecar/group", "--grace-period=1")
     group.scale(2)
+
+
+def forfeit_writes_since(group, before_backup):
+    """Those between the backup and the loss are in no backup."""
+    new_pods = [writes.acknowledged(group.namespace, pod["metadata"]["name"]) for pod in group.pods()]
+    group.forfeited = set(writes.acknowledged(group.namespace)).difference(before_backup, *new_pods)
+    group.founders = set(writes.writers(group.namespace))
 
 
 @case("backup", ci=True)
@@ -104,8 +107,8 @@ def a_lost_map_comes_back_and_nothing_since_is_undone(group):
     back_up(group)
 
     lose_map(group)
-    checked = group.try_sidecar("check", "--service", group.service)
-    group.check("began empty" in checked.stderr, "after the loss, `check` says that the map began empty", checked)
+    notes = [group.try_sidecar("check", pod=pod).stderr for pod in group.pods()]
+    group.check(all("began empty" in it for it in notes), "after the loss, every pod says that the map began empty", notes)
 
     since_loss = {"sessions/bob": "in", "flags/checkout": "off"}
     group.sidecar("put", "sessions/bob", "in", "--ttl=1h")
@@ -115,8 +118,7 @@ def a_lost_map_comes_back_and_nothing_since_is_undone(group):
     group.check(back_up(group) < len(lasting), "a backup after the loss lacks the old keys")
 
     log = group.paste(RESTORE)
-    listed = re.findall(r"^ +0000(\d)_\S+ has \d+ keys$", log, re.MULTILINE)
-    group.check(listed == ["1", "2"] and restored_in(log) == [1], "the Job lists both backups, and takes the one before the loss", log)
+    group.check(listed_in(log) == [1, 2] and restored_in(log) == [1], "the Job lists both backups, and takes the one before the loss", log)
 
     # There is no wait, since the Job is complete only after the pods have the keys.
     for found in map(group.map_of, group.pods()):
@@ -124,21 +126,101 @@ def a_lost_map_comes_back_and_nothing_since_is_undone(group):
         group.check(not wrong, "a pod has every lasting key, and what was written since the loss", sorted(wrong)[:5])
         group.check(not found.keys() & {"coupon", "sessions/ann"}, "but neither the deleted key nor the old session")
 
-    new_pods = [writes.acknowledged(group.namespace, pod["metadata"]["name"]) for pod in group.pods()]
-    group.forfeited = set(writes.acknowledged(group.namespace)).difference(before_backup, *new_pods)
-    group.founders = set(writes.writers(group.namespace))
+    forfeit_writes_since(group, before_backup)
     group.check_health("after the restore")
 
     checked = group.try_sidecar("check", "--service", group.service)
     group.check("began empty" not in checked.stderr, "`check` no longer says that the map began empty", checked)
 
 
-def fail(group, steps):
-    """Runs a block of the manual, whose Job is to fail. Returns what it prints, and the Job's pods."""
-    said = group.paste(steps.replace("condition=complete", "condition=failed"))
+def a_folder_of_the_last_release_serves_a_restore_and_an_undo(group):
+    def back_up_as_released():
+        return group.paste(block(group.repository / "docs/INSTALL.md", "job=my-shop-backup"))
 
-    [job] = re.findall(r"job.batch/(\S+) created", said)
-    return said, group.get(f"pods?labelSelector=batch.kubernetes.io/job-name={job}")
+    group.check_out(RELEASE)
+    install(group, kustomization=block(group.repository / "docs/INSTALL.md", "deploy/budget\n  - ../gossip-sidecar/deploy/backup"))
+    flags = {f"flags/{number}": "on" for number in range(5)}
+    write_keys(group, flags)
+    back_up_as_released()
+
+    group.check_out()
+    group.apply()
+    for login in ["flags/ann", "sessions/bob"]:
+        group.sidecar("put", login, "in", "--ttl=1h", "--replicas=ready")
+    before_backup = writes.acknowledged(group.namespace)
+    back_up(group)
+
+    lose_map(group)
+    group.check(restored_in(group.paste(RESTORE)) == [2], "the restore takes the backup from before the loss")
+    forfeit_writes_since(group, before_backup)
+
+    group.sidecar("del", "--prefix", "flags/", "--replicas=ready")
+    log = group.paste(LOOK)
+    group.check(re.findall("^flags/.*", log, re.MULTILINE) == list(flags), "the first command of the undo names the deleted keys", log)
+    group.paste(UNDO.replace("12", "2"))
+
+    group.check_out(RELEASE)
+    group.apply()
+    log = back_up_as_released()
+    group.check("saved" in log and "00004_" in log and "was lost" not in log, "after a rollback, the release makes the next backup", log)
+
+    for found in map(group.map_of, group.pods()):
+        group.check(flags.items() <= found.items() and not found.keys() & {"flags/ann", "sessions/bob"}, "a pod has the flags, and no login")
+    group.check_writes("after the rollback")
+
+    log = group.paste(block(group.repository / PAGE, "job=my-shop-restore").replace("condition=complete", "condition=failed"))
+    group.check(re.findall(r"0000(\d)_\S+ has \d+ keys", log) == list("1234"), "the release finds all four backups intact", log)
+
+
+if RELEASE:
+    case("backup-upgrade")(a_folder_of_the_last_release_serves_a_restore_and_an_undo)
+
+
+def pods_of_job(group, job):
+    return group.get(f"pods?labelSelector=batch.kubernetes.io/job-name={job}")
+
+
+def fail(group, command):
+    """Runs a command of the manual, whose Job is to fail. Returns what it prints, and the Job's pods."""
+    done = attempt("bash", "-c", f"cd {group.repository.parent}\n{command}", **group.options)
+    group.check(done.returncode == 1 and "the Job has failed" in done.stderr, "the command ends with its Job, and fails", done)
+
+    [job] = re.findall(r"job.batch/(\S+) created", done.stdout)
+    return done.stdout, pods_of_job(group, job)
+
+
+def fail_as_scheduled(group, job):
+    """Returns the pods of a Job that has the CronJob's retries."""
+    group.kubectl("create", "job", job, f"--from=cronjob/{CRONJOB}")
+    group.kubectl("wait", "--for=condition=failed", f"job/{job}", "--timeout=3m")
+    return pods_of_job(group, job)
+
+
+@case("backup-upload")
+def a_site_that_cannot_pull_the_uploader_still_makes_its_backup(group):
+    impatient = "{kind: CronJob, metadata: {name: any}, spec: {jobTemplate: {spec: {template: {spec: {activeDeadlineSeconds: 30}}}}}}"
+    install(group, make_quiet, patches=[{"target": {"kind": "CronJob"}, "patch": impatient}, *yaml_block("docs/INSTALL.md", "rclone")])
+    group.kubectl("create", "secret", "generic", "my-bucket")
+    group.sidecar("put", "price", "1", "--replicas=ready")
+    group.await_listing()
+
+    pods = fail_as_scheduled(group, "offline")
+    group.check(len(pods) == 1, "the Job is not tried again, which would push out backups", [it["status"] for it in pods])
+
+    said, _ = fail(group, FIRST_BACKUP.strip() + " --give-up 7")
+    group.check("saved 1 keys as 00002_" in said and 'no backup "7"' in said, "each run saves one backup, with its options", said)
+
+    lose_map(group)
+    group.check(restored_in(group.paste(RESTORE)) == [2], "and a restore needs no uploader")
+
+    variable = "{containers: [{name: keep, env: [{name: UPLOAD, value: upload}]}]}"
+    patch = f"{{kind: CronJob, metadata: {{name: any}}, spec: {{jobTemplate: {{spec: {{template: {{spec: {variable}}}}}}}}}}}"
+    group.customize(patches=[{"target": {"kind": "CronJob"}, "patch": patch}])
+    refused = group.try_kubectl("apply", "--kustomize=.")
+    group.check(refused.stderr.count("may not be specified when `value` is not empty") == 2, "an upload in `keep` is refused", refused)
+
+    group.shell(inline_code(PAGE, "kubectl delete cronjob,pvc") + " --timeout=2m")
+    group.check(not group.get("persistentvolumeclaims"), "the manual's command deletes the claim, although Jobs have used it")
 
 
 def check_removal(group):
@@ -161,13 +243,13 @@ def a_larger_map_needs_only_the_groups_patch(group):
     install(group, make_quiet, patches=[larger, {"target": {"kind": "CronJob"}, "patch": CRAMPED_BACKUP}])
 
     said, failed = fail(group, FIRST_BACKUP)
-    group.check("map is empty" in said and len(failed) == 1, "the backup of an empty map fails, and is not tried again", said)
+    group.check("map is empty" in said and len(failed) == 1, "the backup of an empty map fails, and a run by hand is not tried again", said)
 
     keys = {f"pages/{number}": f"{number:01000}" for number in range(7000)}
     write_keys(group, keys)
-    said, failed = fail(group, FIRST_BACKUP)
+    said, _ = fail(group, FIRST_BACKUP)
     group.check(re.search("does not fit.*MAX_STORE_BYTES", said), "a backup that is too small says so", said)
-    group.check(len(failed) == 3, "and the pods of its three tries stay, with their logs", [it["metadata"]["name"] for it in failed])
+    group.check(len(fail_as_scheduled(group, "cramped")) == 3, "a scheduled one has three tries, whose pods stay with their logs")
 
     group.customize(patches=[larger])
     group.apply()
@@ -177,18 +259,21 @@ def a_larger_map_needs_only_the_groups_patch(group):
     until("a run by hand to count", lambda: group.kubectl("get", "cronjob", CRONJOB, "--output=jsonpath={.status.lastSuccessfulTime}"))
 
     said, failed = fail(group, RESTORE)
-    group.check("set BACKUP" in said and len(failed) == 1, "a restore without a loss fails once, and says how to choose a backup", said)
+    group.check("add --backup" in said and len(failed) == 1, "a restore without a loss fails once, and says how to choose a backup", said)
 
     lose_map(group)
     group.sidecar("put", "later", "yes")
-    log = run_with_variable(group, "GIVE_UP=all")
+    log = group.paste(block(PAGE, "--give-up"))
     group.check(re.search("00001_.* given up", log), "the manual's command gives the lost map up", log)
 
-    log = run_with_variable(group, "BACKUP=1")
+    log = group.paste(RESTORE.strip() + " --backup 1")
     group.check(restored_in(log) == [1], "its backup can still be restored by its number", log)
     group.check(all(group.map_of(pod) == keys | {"later": "yes"} for pod in group.pods()), f"each pod has its {len(keys)} keys")
 
-    group.paste(block(PAGE, "my-shop-reader").replace("00012", "00002"))
-    copied = (group.repository.parent / "backup.ndjson").read_text()
-    group.check(json.loads(copied) == {"key": "later", "value": "yes"}, "the manual's commands copy a backup from the volume", copied)
+    odd = "a \"$(POD)\" $$ \\ & ü/"
+    group.sidecar("put", f"{odd}key", "right", "--replicas=ready")
+    back_up(group)
+    group.sidecar("put", f"{odd}key", "wrong", "--replicas=ready")
+    group.paste(UNDO.replace("flags/", f"'{odd}'").replace("12", "4"))
+    group.check(group.sidecar("get", f"{odd}key") == "right", "a prefix reaches the command as it was typed")
     check_removal(group)

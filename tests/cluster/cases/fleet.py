@@ -6,7 +6,7 @@ import re
 
 import yaml
 from case import case
-from cases.backups import CRONJOB, RESTORE, back_up, install, lose_map, make_quiet
+from cases.backups import CRONJOB, LOOK, RESTORE, back_up, install, lose_map, make_quiet
 from cases.dead_nodes import await_notice
 from cases.sites import install_site
 from harness import ROOT
@@ -72,13 +72,16 @@ def a_lost_map_is_reported_until_it_is_restored(group):
 
     group.sidecar("put", "price", "1", "--replicas=ready")
     back_up(group)
+    check_report(group, "after the first backup", "ok", "no problems in 2 pods")
+
     lose_map(group)
-    check_report(group, "after a loss", "FAILED", "the map began empty")
+    group.roll_out()
+    check_report(group, "after a loss and a rollout", "FAILED", "the map was lost after the last backup")
 
     group.sidecar("put", "later", "yes", "--replicas=ready")
     back_up(group)
-    group.roll_out()
-    check_report(group, "after the next backup and a rollout", "FAILED", "the map was lost after 00001_")
+    group.paste(LOOK.replace("flags/", "later"))
+    check_report(group, "after the next backup and a dry run", "FAILED", "the map was lost after 00001_")
 
     group.paste(RESTORE)
     check_report(group, "after the restore", "ok", "no problems in 2 pods")

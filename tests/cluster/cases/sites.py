@@ -27,7 +27,12 @@ from cases.snapshots import (
 from group import is_ready, is_terminating, sidecar_status
 from harness import ROOT
 from harness.commands import attempt
-from harness.pages import ONE_NODE_INSTALL, SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL, block
+from harness.pages import (
+    ONE_NODE_INSTALL,
+    SEVERAL_NODES_INSTALL,
+    UNTOUCHED_NODES_INSTALL,
+    block,
+)
 from project import cure
 from waits import side_by_side, until
 

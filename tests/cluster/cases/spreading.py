@@ -4,8 +4,8 @@ import os
 import re
 
 from case import case
-from cases.sites import prepare_folders
 from cases.installations import inject
+from cases.sites import prepare_folders
 from group import is_ready
 from harness.pages import SEVERAL_NODES_INSTALL
 from project import VERSION
