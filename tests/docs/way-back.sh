@@ -48,7 +48,7 @@ refuses() {
 }
 
 says() { grep -qF "$1" output; }
-flags() { sidecar 1 export flags/ | jq --compact-output 'if .ttl then .ttl = "some" | del(.expiresMs) else . end'; }
+flags() { sidecar 1 export flags/ | jq --compact-output '{key, value, expires: has("ttl"), default}'; }
 without_previous() { sed 's/ previous=[^ ]*//' "$@"; }
 
 mkdir -p defaults/preset && printf on >defaults/preset/checkout

@@ -446,6 +446,11 @@ COMMANDS = [
 ]
 
 
+def without_new_members(export):
+    """exports.py shows that the release reads a file which has them."""
+    return re.sub(rb',"(modifiedMs|exportBegins|exportEnds)":\w+', b"", export)
+
+
 def command_line(binary, place, on_socket=False):
     """For each command its exit code, what it prints, and whether it says something on standard error."""
     socket = f"{FILES}/commands.sock"
@@ -465,7 +470,7 @@ def command_line(binary, place, on_socket=False):
 
             code, out, err = run(binary, [*words, *server], stdin=stdin)
             if words[0] == "export":
-                out = re.sub(rb',"(modifiedMs|exportBegins|exportEnds)":\w+', b"", out)
+                out = without_new_members(out)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
             # The tombstones that `du` counts are those of the whole map, of which some expire.
@@ -569,7 +574,8 @@ def pod_names_and_defaults(binary, place):
         page = sidecar.request("GET", "/?prefix=shop/&after=shop/first", headers={"Accept": "text/html"})[1]
         seen["the status page's search"] = [key in page for key in [b"shop/second", b"other/third"]]
 
-        seen["export --no-defaults"] = run(binary, ["export", "--no-defaults", "--server", f"{sidecar.ip}:8081"])[:2]
+        code, export, _ = run(binary, ["export", "--no-defaults", "--server", f"{sidecar.ip}:8081"])
+        seen["export --no-defaults"] = code, without_new_members(export)
 
     seen["help mirror"] = run(binary, ["help", "mirror"])[0]
     return seen

@@ -77,7 +77,8 @@ start_nodes 1 2 3
 mkdir "$scratch"/{gossip-sidecar,my-shop,my-shop-gossip,blocks}
 cp -r "$root/deploy" "$scratch/gossip-sidecar"
 cp "$root/deploy/example/deployment.yaml" "$scratch/my-shop"
-echo 'resources: [deployment.yaml]' >"$scratch/my-shop/kustomization.yaml"
+# The block for two or three nodes asks for the namespace.
+echo '{resources: [deployment.yaml], namespace: shop}' >"$scratch/my-shop/kustomization.yaml"
 cd "$scratch/my-shop-gossip" || exit
 # Whatever a document says, kubectl must never reach the developer's cluster.
 export KUBECONFIG=$scratch/kubeconfig

@@ -153,6 +153,7 @@ def a_folder_of_the_last_release_serves_a_restore_and_an_undo(group):
     lose_map(group)
     group.check(restored_in(group.paste(RESTORE)) == [2], "the restore takes the backup from before the loss")
     forfeit_writes_since(group, before_backup)
+    group.set_landmark()
 
     group.sidecar("del", "--prefix", "flags/", "--replicas=ready")
     log = group.paste(LOOK)
