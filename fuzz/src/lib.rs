@@ -111,7 +111,7 @@ fn due_between(entry: &Entry, now: Timestamp) -> Option<RangeInclusive<Timestamp
     match entry.state() {
         EntryState::Lasting => None,
         EntryState::Expiring { expires_at } => exactly(expires_at),
-        EntryState::Deleted => exactly(after_ttl(written_at)),
+        EntryState::Deleted | EntryState::Blind => exactly(after_ttl(written_at)),
         EntryState::Expired { since } => {
             Some(after_ttl(written_at)..=after_ttl(since.max(written_at)))
         }

@@ -32,7 +32,8 @@ mutation "a value that replaces a blind tombstone leaves a lasting one" store/en
     '  EntryState::Blind => true,' 'EntryState::Blind => false,' scenarios::absent_keys
 mutation "a tombstone stays blind though it has found its value" store/map.rs \
     'if record.is_blind() && !ours' 'if false && record.is_blind() && !ours' scenarios::absent_keys
-mutation "a deletion is forgotten without a mark" store/map/absent.rs 'if !is_due {' 'if !is_due || true {' scenarios::absent_keys
+mutation "a deletion is forgotten without a mark" store/map/absent.rs \
+    'if is_due && let' 'if is_due && false && let' scenarios::absent_keys
 
 # Absences that outlast the tombstones.
 mutation "an isolated node brings deleted keys back" exchange/isolation.rs '|| entry.is_tombstone() {' '|| true {' exchange::isolation

@@ -35,7 +35,7 @@ mutation "a clock that comes late is believed" exchange/conclusions.rs \
 mutation "an expiry by one clock alone is final" store/peer_clocks.rs \
     '!self.least_ahead_ms.is_some_and(is_close)' 'self.least_ahead_ms.is_some_and(is_close) && false' scenarios::mishaps
 mutation "an expiry travels as a deletion" wire/write.rs \
-    'entry.tombstone_start() {' 'entry.tombstone_start().filter(|_| false) {' scenarios::expiry
+    'entry.tombstone_start() };' 'entry.tombstone_start().filter(|_| false) };' scenarios::expiry
 
 # A map that outgrows the memory of its pods gets them all killed.
 mutation "writes ignore the memory limit" store/quota.rs 'setting.min(memory).min(pod)' 'setting.min(memory.max(setting)).min(pod)' store::quota
