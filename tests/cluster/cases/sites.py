@@ -319,9 +319,9 @@ def shut_down(group, nodes):
 
 
 def delete_ended_pods(group):
-    """They may stay listed, and would be mistaken for members of the group."""
+    """They may stay listed, and would be mistaken for members of the group. One whose node is off goes only by force."""
     for phase in ENDED_PHASES:
-        group.kubectl("delete", "pods", f"--field-selector=status.phase={phase}")
+        group.kubectl("delete", "pods", "--force", f"--field-selector=status.phase={phase}")
 
 
 def shut_down_all_nodes_and_boot(group):
