@@ -13,7 +13,8 @@ mutation "the clock starts behind its snapshot" store/map/restoring.rs \
 mutation "a value that expires gets a new version" store/entry.rs \
     'Self::new(self.key(), self.version, []' 'Self::new(self.key(), Version::new(start, 0, 0), []' scenarios::swarm
 mutation "a value from a backup counts as a new write" store/map/backfill.rs \
-    'Version::of_backfill(self.backfilled, self.node())' 'self.clock.next(wall, None).unwrap()' scenarios::backfill
+    'self.next_backfill_version(kept_time.copied())' \
+    'self.next_backfill_version(kept_time.copied()).max(self.clock.next(wall, None).unwrap())' scenarios::backfill
 mutation "a value from a backup loses its time" store/map/backfill.rs 'time < earliest_write' 'time < earliest_write && false' scenarios::backfill
 mutation "a value from a backup keeps any time" store/map/backfill.rs 'time < earliest_write' 'time < earliest_write || true' scenarios::backfill
 mutation "the numbers of entries are not compared" exchange/comparison.rs 'xor == 0 && extra_entries == 0' 'xor == 0' exchange::crafted_keys
