@@ -256,6 +256,10 @@ if merged:
 # Each limit covers snapshots and the patches further down the page.
 pasted = "resources: [../example]\ncomponents: [../snapshots]\npatches:\n"
 for block in reversed(re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL | re.MULTILINE)):
+    # The upload changes no sidecar. tests/manifests/backup.py applies it.
+    if "kind: CronJob" in block:
+        continue
+
     pasted += block
     with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
         Path(folder, "kustomization.yaml").write_text(pasted)
