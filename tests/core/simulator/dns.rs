@@ -35,6 +35,8 @@ pub enum DnsFault {
 pub(super) struct Resolver {
     /// The last answer that was not an error.
     answer: Option<Rc<[SocketAddr]>>,
+    /// The last answer that had an address. A node does not believe an empty one at once.
+    last_listing: Option<Rc<[SocketAddr]>>,
     /// When the last look-up ended, or when the one under way times out.
     pub ends_us: u64,
     /// Whether a look-up is under way that will time out.
@@ -44,6 +46,10 @@ pub(super) struct Resolver {
 impl Resolver {
     pub fn answer(&self) -> Option<&[SocketAddr]> {
         self.answer.as_deref()
+    }
+
+    pub fn last_listing(&self) -> &[SocketAddr] {
+        self.last_listing.as_deref().unwrap_or_default()
     }
 }
 
@@ -172,6 +178,9 @@ impl Simulator {
         // Thousands of nodes have no room for a copy each.
         let is_whole_list = *answer == *self.listed;
         resolver.answer = Some(if is_whole_list { self.listed.clone() } else { answer[..].into() });
+        if !answer.is_empty() {
+            resolver.last_listing.clone_from(&resolver.answer);
+        }
 
         if !is_ready_name && answer.iter().any(|&address| node_at(address) != node) {
             process.life.touch.others_known_ms = Some(process.uptime_ms(self.now_us));
