@@ -284,7 +284,8 @@ def test_each_header_and_parameter_is_honoured_or_refused():
     manual = (ROOT / "docs/API.md").read_text()
     taught = re.findall(r"[?&`](\w+)=[\w/]", manual) + re.findall(r"""(?:-H ['"]|`)([A-Z][\w-]+): """, manual)
     untried = {name for name in taught if name not in str(variants) and not name.isupper()}
-    same("all that the manual teaches is tried", untried, set())
+    of_responses = {"Remembered"}
+    same("all that the manual teaches is tried", untried - of_responses, set())
 
     def outcome(node, *asked):
         response = node.request(*asked)
