@@ -211,7 +211,16 @@ impl Destination for Plan<'_> {
             }
         }
 
-        send(self.client, Request::Compare, wanted, report, &mut |items, response, report| {
+        // After a loss the map lacks nearly all keys, so their values need not travel twice.
+        let mut known = Vec::new();
+        send(self.client, Request::Ask, wanted, report, &mut |items, response, _| {
+            for (item, found) in items.iter().zip(Findings::parse(response, items.len())?.of_keys) {
+                if found == Found::Nothing { self.add(item) } else { known.push(*item) }
+            }
+            Ok(())
+        })?;
+
+        send(self.client, Request::Compare, known, report, &mut |items, response, report| {
             self.sort_out(items, Findings::parse(response, items.len())?, report);
             Ok(())
         })
