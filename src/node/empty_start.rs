@@ -11,10 +11,11 @@ use std::time::UNIX_EPOCH;
 impl Node {
     /// How long ago the map began empty, in whichever pod; `None` if it was restored since.
     pub fn empty_start_age_ms(&self) -> Option<u64> {
-        let is_guest = self.state().lifecycle.is_guest();
-        let is_ready = self.state().lifecycle.is_ready();
         // A pod that is starting may yet give its lineage up.
-        let has_group_map = is_ready && !is_guest && !self.config.is_solitary;
+        let state = self.state();
+        let has_group_map =
+            state.lifecycle.is_ready() && !state.lifecycle.is_guest() && !self.config.is_solitary;
+        drop(state);
 
         let store = self.store();
         if self.has_started_empty(&store) {
