@@ -66,7 +66,7 @@ impl Run<'_> {
 
     fn give_up(&self, wanted: &str) -> CommandResult {
         let catalog = self.folder.catalog(self.lineage())?;
-        let mut given_up = catalog.held(&|backup| self.folder.is_intact(backup));
+        let mut given_up = catalog.held();
         given_up.retain(|backup| wanted == "all" || backup.is_meant_by(wanted));
 
         if given_up.is_empty() && wanted != "all" {
@@ -97,12 +97,12 @@ impl Run<'_> {
 
     fn rotate(&self) -> CommandResult {
         let catalog = self.folder.catalog(self.lineage())?;
-        self.folder.carry_out(catalog.rotate(self.keep, &|backup| self.folder.is_intact(backup)))
+        self.folder.carry_out(catalog.rotate(self.keep))
     }
 
     fn explain_empty_map(&self) -> CommandResult<CommandError> {
         let catalog = self.folder.catalog(self.lineage())?;
-        let is_lost = !catalog.of_lost_maps(&|backup| self.folder.is_intact(backup)).is_empty();
+        let is_lost = !catalog.of_lost_maps().is_empty();
 
         let cure = if is_lost { "restore it" } else { "write a key, and run the backup again" };
         Ok(failed(format!("no backup was made, because the map is empty: {cure}")))
@@ -110,7 +110,7 @@ impl Run<'_> {
 
     fn explain_full_volume(&self, new_bytes: u64) -> CommandResult<CommandError> {
         let catalog = self.folder.catalog(self.lineage())?;
-        let held = catalog.held(&|backup| self.folder.is_intact(backup));
+        let held = catalog.held();
         let rotating = catalog.backups().iter().filter(|backup| !held.contains(backup));
 
         let beside_held = self.keep_that_fits(new_bytes, rotating.collect());

@@ -13,7 +13,9 @@ use std::num::NonZeroUsize;
 const UNFINISHED_COPY_PREFIX: &str = ".new-";
 
 /// Reading a file takes time, so this is asked only of the few backups that need it.
-pub type IsIntact<'a> = &'a dyn Fn(&BackupName) -> bool;
+pub trait Files {
+    fn is_intact(&self, backup: &BackupName) -> bool;
+}
 
 /// A change of the folder.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -23,18 +25,19 @@ pub enum Step {
     Remove(String),
 }
 
-pub struct Catalog {
+pub struct Catalog<'a> {
     names: BTreeSet<String>,
+    files: &'a dyn Files,
     /// The oldest first.
     backups: Vec<BackupName>,
     present_map: Lineage,
 }
 
-impl Catalog {
-    pub fn new(names: BTreeSet<String>, present_map: Lineage) -> Self {
+impl<'a> Catalog<'a> {
+    pub fn new(names: BTreeSet<String>, files: &'a dyn Files, present_map: Lineage) -> Self {
         let mut backups: Vec<_> = names.iter().filter_map(|name| BackupName::parse(name)).collect();
-        backups.sort();
-        Self { names, backups, present_map }
+        backups.sort_unstable();
+        Self { names, files, backups, present_map }
     }
 
     pub fn backups(&self) -> &[BackupName] {
@@ -68,7 +71,7 @@ impl Catalog {
 
     /// The last backup before each loss unless it is settled, the newest first. If such a backup is
     /// not intact, the one before it counts too.
-    pub fn of_lost_maps(&self, is_intact: IsIntact<'_>) -> Vec<&BackupName> {
+    pub fn of_lost_maps(&self) -> Vec<&BackupName> {
         let mut found = Vec::new();
         let mut needs_substitute = false;
 
@@ -77,7 +80,7 @@ impl Catalog {
                 continue;
             }
 
-            needs_substitute = !is_intact(backup);
+            needs_substitute = !self.files.is_intact(backup);
             if !self.has(backup, Marker::Settled) {
                 found.push(backup);
             }
@@ -85,20 +88,23 @@ impl Catalog {
         found
     }
 
-    /// The backups that no rotation removes.
-    pub fn held(&self, is_intact: IsIntact<'_>) -> BTreeSet<&BackupName> {
-        let differing = self.backups.iter().filter(|backup| self.has(backup, Marker::Differs));
-        differing.chain(self.of_lost_maps(is_intact)).collect()
+    /// The backups that no rotation removes, the oldest first.
+    pub fn held(&self) -> Vec<&BackupName> {
+        let of_lost_maps = self.of_lost_maps();
+        let is_held = |backup: &&BackupName| {
+            of_lost_maps.contains(backup) || self.has(backup, Marker::Differs)
+        };
+        self.backups.iter().filter(is_held).collect()
     }
 
     /// Removes what killed runs have left, and all backups but the held ones and the newest `keep`.
     /// `None` keeps all.
-    pub fn rotate(&self, keep: Option<NonZeroUsize>, is_intact: IsIntact<'_>) -> Vec<Step> {
+    pub fn rotate(&self, keep: Option<NonZeroUsize>) -> Vec<Step> {
         let leftovers = self.names.iter().filter(|name| self.is_left_over(name));
         let mut steps: Vec<_> = leftovers.cloned().map(Step::Remove).collect();
 
         let surplus = keep.map_or(0, |keep| self.backups.len().saturating_sub(keep.get()));
-        let held = self.held(is_intact);
+        let held = self.held();
 
         // The oldest go first, so that a run which is killed leaves no gap that looks like a loss.
         for backup in self.backups[..surplus].iter().filter(|backup| !held.contains(backup)) {
@@ -172,11 +178,13 @@ mod tests {
         let steps = || prop_oneof![3 => Just(usize::MAX), 1 => 0..4_usize];
         prop_oneof![
             2 => (1..5_u8).prop_map(|map| Event::Loss { map }),
-            8 => (0..4_usize, any::<bool>(), steps())
-                .prop_map(|(keep, is_volume_full, steps)| Event::Backup { keep, is_volume_full, steps }),
+            8 => (0..4_usize, any::<bool>(), steps()).prop_map(|(keep, is_volume_full, steps)| {
+                Event::Backup { keep, is_volume_full, steps }
+            }),
             1 => (any::<bool>(), steps())
                 .prop_map(|(has_other_values, steps)| Event::Restore { has_other_values, steps }),
-            1 => (any::<Index>(), steps()).prop_map(|(backup, steps)| Event::GiveUp { backup, steps }),
+            1 => (any::<Index>(), steps())
+                .prop_map(|(backup, steps)| Event::GiveUp { backup, steps }),
             1 => any::<Index>().prop_map(Event::Damage),
         ]
     }
@@ -185,12 +193,22 @@ mod tests {
         Lineage::parse(&format!("{map:012x}")).unwrap()
     }
 
+    /// The numbers of the backups that are damaged.
+    #[derive(Default)]
+    struct Damaged(BTreeSet<u64>);
+
+    impl Files for Damaged {
+        fn is_intact(&self, backup: &BackupName) -> bool {
+            !self.0.contains(&backup.serial)
+        }
+    }
+
     /// A folder, and what has really happened to it, which the catalog has to work out.
     #[derive(Default)]
     struct Site {
         names: BTreeSet<String>,
         map: Lineage,
-        damaged: BTreeSet<BackupName>,
+        damaged: Damaged,
         newest: Option<BackupName>,
         /// The backups after which one of another map was made, until they are settled.
         of_lost_maps: BTreeSet<BackupName>,
@@ -200,13 +218,8 @@ mod tests {
     }
 
     impl Site {
-        fn catalog(&self) -> Catalog {
-            Catalog::new(self.names.clone(), self.map)
-        }
-
-        fn is_intact(&self) -> impl Fn(&BackupName) -> bool + use<> {
-            let damaged = self.damaged.clone();
-            move |backup| !damaged.contains(backup)
+        fn catalog(&self) -> Catalog<'_> {
+            Catalog::new(self.names.clone(), &self.damaged, self.map)
         }
 
         fn apply(&mut self, steps: Vec<Step>, steps_left: &mut usize) {
@@ -244,19 +257,18 @@ mod tests {
         }
 
         fn rotate(&mut self, keep: usize, steps_left: &mut usize) {
-            let steps = self.catalog().rotate(NonZeroUsize::new(keep), &self.is_intact());
+            let steps = self.catalog().rotate(NonZeroUsize::new(keep));
             self.apply(steps, steps_left);
         }
 
         fn restore(&mut self, has_other_values: bool, mut steps_left: usize) {
-            let catalog = self.catalog();
-            let chosen = catalog.of_lost_maps(&self.is_intact());
-            if chosen.is_empty() || chosen.iter().any(|backup| self.damaged.contains(backup)) {
+            let chosen = Vec::from_iter(self.catalog().of_lost_maps().into_iter().cloned());
+            if chosen.is_empty() || chosen.iter().any(|backup| !self.damaged.is_intact(backup)) {
                 return;
             }
 
             self.save(&mut steps_left);
-            for backup in chosen {
+            for backup in &chosen {
                 assert!(!self.settled.contains(backup), "{backup} is chosen again");
                 self.apply(settle(backup, has_other_values), &mut steps_left);
                 if has_other_values && self.settled.contains(backup) {
@@ -267,12 +279,15 @@ mod tests {
 
         fn give_up(&mut self, index: Index, mut steps_left: usize) {
             let catalog = self.catalog();
-            let held = Vec::from_iter(catalog.held(&self.is_intact()));
-            if !held.is_empty() {
-                let backup = *index.get(&held);
-                self.differing.remove(backup);
-                self.apply(catalog.give_up(backup), &mut steps_left);
+            let held = catalog.held();
+            if held.is_empty() {
+                return;
             }
+
+            let backup = (*index.get(&held)).clone();
+            let steps = catalog.give_up(&backup);
+            self.differing.remove(&backup);
+            self.apply(steps, &mut steps_left);
         }
 
         fn undergo(&mut self, event: Event) {
@@ -290,7 +305,8 @@ mod tests {
                 Event::Damage(index) => {
                     let catalog = self.catalog();
                     if !catalog.backups().is_empty() {
-                        self.damaged.insert(index.get(catalog.backups()).clone());
+                        let serial = index.get(catalog.backups()).serial;
+                        self.damaged.0.insert(serial);
                     }
                 }
             }
@@ -314,7 +330,7 @@ mod tests {
                 }
 
                 let catalog = site.catalog();
-                let offered = catalog.of_lost_maps(&site.is_intact());
+                let offered = catalog.of_lost_maps();
                 prop_assert!(site.of_lost_maps.iter().all(|backup| offered.contains(&backup)));
             }
         }
@@ -331,13 +347,13 @@ mod tests {
             site.undergo(Event::Backup { keep, is_volume_full: false, steps: usize::MAX });
 
             let catalog = site.catalog();
-            let reported = BTreeSet::from_iter(catalog.of_lost_maps(&|_| true).into_iter().cloned());
+            let reported = BTreeSet::from_iter(catalog.of_lost_maps().into_iter().cloned());
             prop_assert_eq!(&reported, &site.of_lost_maps);
 
-            let held = catalog.held(&|_| true);
+            let held = catalog.held();
             let mut older = catalog.backups().iter().rev().skip(keep);
-            prop_assert!(older.all(|backup| held.contains(backup)));
-            prop_assert_eq!(catalog.rotate(NonZeroUsize::new(keep), &|_| true), []);
+            prop_assert!(older.all(|backup| held.contains(&backup)));
+            prop_assert_eq!(catalog.rotate(NonZeroUsize::new(keep)), []);
         }
 
         #[test]
@@ -350,9 +366,10 @@ mod tests {
     #[test]
     fn the_last_intact_backup_of_a_lost_map_is_held_with_the_damaged_ones_after_it() {
         let names = (1..=4).map(|serial| format!("{serial:05}_2027-01-0{serial}T0317Z.ndjson"));
-        let catalog = Catalog::new(names.collect(), lineage(1));
+        let damaged = Damaged([3, 4].into());
+        let catalog = Catalog::new(names.collect(), &damaged, lineage(1));
 
-        let held = catalog.held(&|backup| backup.serial < 3);
+        let held = catalog.held();
         assert_eq!(Vec::from_iter(held.iter().map(|backup| backup.serial)), [2, 3, 4]);
     }
 
@@ -360,9 +377,10 @@ mod tests {
     fn a_users_own_files_are_never_touched() {
         let names =
             ["notes.ndjson", "notes.settled", "x_1Z.ndjson", "1_my_own_copy_Z.ndjson", ".site"];
-        let catalog = Catalog::new(names.map(str::to_owned).into(), lineage(1));
+        let none = Damaged::default();
+        let catalog = Catalog::new(names.map(str::to_owned).into(), &none, lineage(1));
 
-        assert_eq!(catalog.rotate(NonZeroUsize::new(1), &|_| true), []);
+        assert_eq!(catalog.rotate(NonZeroUsize::new(1)), []);
         assert_eq!(catalog.next_serial(), 1);
     }
 }

@@ -1,6 +1,6 @@
 //! The folder of the backups on disk: lists it, checks its files, and carries out steps.
 
-use super::catalog::{Catalog, Step};
+use super::catalog::{Catalog, Files, Step};
 use super::name::{BackupName, Checksum};
 use crate::cli::error::{CommandError, CommandResult, failed};
 use crate::core::store::Lineage;
@@ -77,12 +77,12 @@ impl<'a> Folder<'a> {
         Ok(Self { path, _lock: lock, conditions: RefCell::default() })
     }
 
-    pub fn catalog(&self, present_map: Lineage) -> CommandResult<Catalog> {
+    pub fn catalog(&self, present_map: Lineage) -> CommandResult<Catalog<'_>> {
         let unlisted = |error| failed(format!("cannot list {:?}: {}", self.path, explain(&error)));
         let entries = fs::read_dir(self.path).map_err(unlisted)?;
 
         let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-        Ok(Catalog::new(names.collect::<io::Result<_>>().map_err(unlisted)?, present_map))
+        Ok(Catalog::new(names.collect::<io::Result<_>>().map_err(unlisted)?, self, present_map))
     }
 
     pub fn path_of(&self, backup: &BackupName) -> PathBuf {
@@ -92,10 +92,6 @@ impl<'a> Folder<'a> {
     pub fn condition(&self, backup: &BackupName) -> Condition {
         let mut conditions = self.conditions.borrow_mut();
         conditions.entry(backup.clone()).or_insert_with(|| self.examine(backup)).clone()
-    }
-
-    pub fn is_intact(&self, backup: &BackupName) -> bool {
-        matches!(self.condition(backup), Condition::Intact { .. })
     }
 
     fn examine(&self, backup: &BackupName) -> Condition {
@@ -124,6 +120,12 @@ impl<'a> Folder<'a> {
             done.and_then(|()| folder::sync(self.path)).map_err(|error| unwritable(&error))?;
         }
         Ok(())
+    }
+}
+
+impl Files for Folder<'_> {
+    fn is_intact(&self, backup: &BackupName) -> bool {
+        matches!(self.condition(backup), Condition::Intact { .. })
     }
 }
 

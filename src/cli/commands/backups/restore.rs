@@ -23,7 +23,7 @@ pub fn restore(client: &ApiClient<'_>, path: &Path) -> CommandResult {
     let catalog = folder.catalog(present_map)?;
 
     list_backups(&folder, &catalog);
-    let chosen = choose(line, &folder, &catalog)?;
+    let chosen = choose(line, &catalog)?;
     chosen.iter().try_for_each(|backup| require_intact(&folder, backup))?;
     if chosen.len() > 1 {
         note("keys that were deleted between two of these losses can return");
@@ -41,7 +41,7 @@ pub fn restore(client: &ApiClient<'_>, path: &Path) -> CommandResult {
 }
 
 /// On standard error, so that the output of a dry run has only keys.
-fn list_backups(folder: &Folder<'_>, catalog: &Catalog) {
+fn list_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) {
     for backup in catalog.backups() {
         let condition = match folder.condition(backup) {
             Condition::Intact { keys } => format!("has {keys} keys"),
@@ -53,11 +53,7 @@ fn list_backups(folder: &Folder<'_>, catalog: &Catalog) {
 }
 
 /// The backups to restore, the newest first.
-fn choose<'c>(
-    line: &CommandLine,
-    folder: &Folder<'_>,
-    catalog: &'c Catalog,
-) -> CommandResult<Vec<&'c BackupName>> {
+fn choose<'c>(line: &CommandLine, catalog: &'c Catalog<'_>) -> CommandResult<Vec<&'c BackupName>> {
     let Some(newest) = catalog.backups().last() else {
         return Err(failed("there is no backup: restore an uploaded one, as with kubectl exec -i"));
     };
@@ -80,7 +76,7 @@ fn choose<'c>(
         return Ok(vec![newest]);
     }
 
-    let mut chosen = catalog.of_lost_maps(&|backup| folder.is_intact(backup));
+    let mut chosen = catalog.of_lost_maps();
 
     // The first run has skipped the keys that expire, and has settled the backup all the same.
     if chosen.is_empty() && line.has("with-ttl") && line.has("prefix") {

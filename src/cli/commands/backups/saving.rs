@@ -55,7 +55,7 @@ pub fn save(export: &Export<'_>, folder: &Folder<'_>) -> CommandResult<Saving> {
 /// examples/in_every_cluster.sh looks for "the map was lost".
 pub fn name_held_backups(folder: &Folder<'_>, present_map: Lineage) -> CommandResult {
     let catalog = folder.catalog(present_map)?;
-    for backup in catalog.held(&|backup| folder.is_intact(backup)) {
+    for backup in catalog.held() {
         let cure = format!("run backup with --give-up {}", backup.serial);
         if catalog.has(backup, Marker::Settled) {
             say(&format!(

@@ -11,7 +11,7 @@ use crate::cli::client::{ApiClient, map_target};
 use crate::cli::command_line::CommandLine;
 use crate::cli::error::CommandResult;
 use crate::text::encoding::format_key_count;
-use std::collections::HashSet;
+use std::collections::BTreeSet;
 
 /// Reads the file at `path`, or else standard input.
 pub fn import(line: &CommandLine, path: Option<&str>) -> CommandResult {
@@ -44,7 +44,7 @@ struct Overwriter<'a> {
 /// bounds their number.
 struct SnapshotKeys {
     written: Census,
-    deleted: HashSet<String>,
+    deleted: BTreeSet<String>,
 }
 
 impl Overwriter<'_> {
@@ -91,7 +91,7 @@ impl Destination for Overwriter<'_> {
 
     fn begin_snapshot(&mut self) {
         let written = Census::new(usize::MAX);
-        self.snapshot = Some(SnapshotKeys { written, deleted: HashSet::new() });
+        self.snapshot = Some(SnapshotKeys { written, deleted: BTreeSet::new() });
     }
 
     fn withdraw(&mut self, key: &str, report: &mut Report) -> bool {
