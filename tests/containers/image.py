@@ -20,7 +20,9 @@ EXAMPLES = (ROOT / "examples/README.md").read_text()
 
 MAX_RELEASED_IMAGE_BYTES = 2_650_000
 MAX_IDLE_KIB = 320
-MAX_MIB_WITH_A_MEGABYTE = 4
+
+# In whole pages.
+MEGABYTE_KIB = 980
 
 
 def test_the_size():
@@ -50,17 +52,11 @@ def test_the_image():
         check(re.search(rb"src/core/[a-z_/]+\.rs", binary), "its binary says where a panic began")
 
 
-def check_idle_memory(pods):
-    """Leaves out the pages of the binary. How many the kernel maps depends on the file system, and the image's size limits them."""
+def check_own_memory(pods, limit_kib, when):
+    """Leaves out the pages of the binary. How many the kernel maps depends on the file system and on where the linker has put each
+    function, and the image's size limits them."""
     most_kib = max(pod.process_status("RssAnon") for pod in pods)
-    check(most_kib <= MAX_IDLE_KIB, f"three pods: when idle, each has up to {most_kib} KiB of its own", f"at most {MAX_IDLE_KIB}")
-
-
-def check_resident(pods, limit_mib, when):
-    most_mib = max(pod.resident_mib() for pod in pods)
-    program_kib = [pod.process_status("RssFile") for pod in pods]
-    details = f"at most {limit_mib}; the binary's own pages take {program_kib} KiB"
-    check(most_mib <= limit_mib, f"three pods: {when}, each holds up to {most_mib:.2f} MiB", details)
+    check(most_kib <= limit_kib, f"three pods: {when}, each has up to {most_kib} KiB of its own", f"at most {limit_kib}")
 
 
 def test_three_pods():
@@ -69,13 +65,13 @@ def test_three_pods():
         confinement = [first.process_status(name) for name in ["Uid", "CapEff", "NoNewPrivs", "Seccomp"]]
         check(confinement == [65532, 0, 1, 2], "three pods: they are confined as the manifest says", confinement)
         check(first.stats()["pod"] == first.name, "three pods: they know their names", first.stats())
-        check_idle_memory(pods)
+        check_own_memory(pods, MAX_IDLE_KIB, "when idle")
 
         value = b"x" * 1_000_000
         done = first.execute("put", "large", stdin=value)
         check(done.returncode == 0, "three pods: a command in the container writes a megabyte", done.stderr)
         eventually("three pods: all have it", lambda: all(pod.request("GET", "/map/large") == (200, value) for pod in pods))
-        check_resident(pods, MAX_MIB_WITH_A_MEGABYTE, "with that value")
+        check_own_memory(pods, MAX_IDLE_KIB + 2 * MEGABYTE_KIB, "with that value and the buffer of its response")
 
         results = [pod.execute("check") for pod in pods]
         check(all(done.returncode == 0 for done in results), "three pods: none has a problem", results)
