@@ -443,6 +443,8 @@ def test_the_manuals_commands_undo_a_mistake(site):
     same("the first command names the keys that would change", keys, ["flags/changed", "flags/deleted"])
 
     site.back_up()
+    log = log_of(site.try_to_restore(*look))
+    check("add --backup 12" in log and log.startswith("\n".join(keys)), "it passes over a backup that holds the mistake", log)
     site.check_harmless_failure("an undo without a number", "may hold the mistake", site.try_to_restore, *look[:-1])
 
     files = site.files()

@@ -1,11 +1,10 @@
 //! `restore FOLDER`: lists the backups, restores the right ones, and then settles them.
 
-use super::catalog::{Catalog, settle};
+use super::catalog::{Catalog, Files, settle};
 use super::folder::{Condition, Folder};
 use super::name::{BackupName, Marker};
 use super::saving::{Saving, name_held_backups, save, say};
 use crate::cli::client::ApiClient;
-use crate::cli::command_line::CommandLine;
 use crate::cli::commands::exporting::Export;
 use crate::cli::commands::import::{self, Leftovers};
 use crate::cli::commands::map_state::MapState;
@@ -23,7 +22,7 @@ pub fn restore(client: &ApiClient<'_>, path: &Path) -> CommandResult {
     let catalog = folder.catalog(present_map)?;
 
     list_backups(&folder, &catalog);
-    let chosen = choose(line, &catalog)?;
+    let chosen = choose(client, &folder, &catalog)?;
     chosen.iter().try_for_each(|backup| require_intact(&folder, backup))?;
     if chosen.len() > 1 {
         note("keys that were deleted between two of these losses can return");
@@ -53,7 +52,12 @@ fn list_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) {
 }
 
 /// The backups to restore, the newest first.
-fn choose<'c>(line: &CommandLine, catalog: &'c Catalog<'_>) -> CommandResult<Vec<&'c BackupName>> {
+fn choose<'c>(
+    client: &ApiClient<'_>,
+    folder: &Folder<'_>,
+    catalog: &'c Catalog<'_>,
+) -> CommandResult<Vec<&'c BackupName>> {
+    let line = client.command_line();
     let Some(newest) = catalog.backups().last() else {
         return Err(failed("there is no backup: restore an uploaded one, as with kubectl exec -i"));
     };
@@ -72,8 +76,14 @@ fn choose<'c>(line: &CommandLine, catalog: &'c Catalog<'_>) -> CommandResult<Vec
             )));
         }
 
-        note(&format!("this looks at backup {}; to overwrite, {BY_NUMBER}", newest.serial));
-        return Ok(vec![newest]);
+        let Some(backup) = newest_that_differs(client, folder, catalog)? else {
+            return Ok(vec![newest]);
+        };
+        let serial = backup.serial;
+        note(&format!(
+            "backup {serial} is the newest that differs; to take it, add --backup {serial}"
+        ));
+        return Ok(vec![backup]);
     }
 
     let mut chosen = catalog.of_lost_maps();
@@ -90,6 +100,21 @@ fn choose<'c>(line: &CommandLine, catalog: &'c Catalog<'_>) -> CommandResult<Vec
         )));
     }
     Ok(chosen)
+}
+
+/// The backups that were made after a mistake agree with the map, so they cannot undo it.
+fn newest_that_differs<'c>(
+    client: &ApiClient<'_>,
+    folder: &Folder<'_>,
+    catalog: &'c Catalog<'_>,
+) -> CommandResult<Option<&'c BackupName>> {
+    for backup in catalog.backups().iter().rev().filter(|backup| folder.is_intact(backup)) {
+        let path = folder.path_of(backup);
+        if import::count_keys_to_restore(client, &path.to_string_lossy())? > 0 {
+            return Ok(Some(backup));
+        }
+    }
+    Ok(None)
 }
 
 fn require_intact(folder: &Folder<'_>, backup: &BackupName) -> CommandResult {
