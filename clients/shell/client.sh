@@ -6,8 +6,9 @@
 #   sidecar_delete KEY
 #
 # They return 0 for success, 1 if the key is absent, and 2 for any other failure, whose reason goes to standard error. Keys must be
-# percent-encoded, as /keys prints them. SIDECAR is a URL or the absolute path of a Unix socket. SIDECAR_TIMEOUT is in seconds [15].
-# SIDECAR_TOKEN is optional. It may be the whole text of a token file, whose first token is then used.
+# percent-encoded, as /keys prints them. GOSSIP_SIDECAR_URL is a URL or the absolute path of a Unix socket [http://localhost:4747], and
+# SIDECAR overrides it. SIDECAR_TIMEOUT is in seconds [15]. SIDECAR_TOKEN is optional. It may be the whole text of a token file, whose
+# first token is then used.
 
 sidecar_get() {
     [ $# -eq 1 ] || { echo "usage: sidecar_get KEY" >&2; return 2; }
@@ -36,7 +37,7 @@ sidecar_request() {
         sidecar_send GET '' || return
         case $status in
         422) ;;
-        2?? | 404) sidecar_fail "${SIDECAR:-the default} is not the address of a sidecar, such as http://localhost:4747" ;;
+        2?? | 404) sidecar_fail "$address is not the address of a sidecar, such as http://localhost:4747" ;;
         *) sidecar_fail "$status $body" ;;
         esac
     }
@@ -62,7 +63,7 @@ sidecar_request() {
 
     # sidecar_send METHOD TARGET [OPTION OF CURL]...: sets the caller's $status and $body.
     sidecar_send() {
-        local url=${SIDECAR:-http://localhost:4747}
+        local url=$address
 
         # As the first option, --disable keeps curl from reading ~/.curlrc, which may change the output or repeat a write.
         local options=(--disable --silent --show-error --noproxy '*' --globoff --path-as-is --max-time "${SIDECAR_TIMEOUT:-15}")
@@ -95,12 +96,12 @@ sidecar_request() {
         return 2
     }
 
-    local status body
+    local status body address=${SIDECAR:-${GOSSIP_SIDECAR_URL:-http://localhost:4747}}
     [ $# -ge 2 ] || sidecar_fail "usage: sidecar_request METHOD TARGET [OPTION OF CURL]..." || return
     [[ $2 != *'#'* ]] || sidecar_fail "a # in a key must be written as %23" || return
 
     # Unless a proxy removes this part of the address, the sidecar takes it for the beginning of the key.
-    [[ ${SIDECAR:-}/ != *://*/map/* ]] || sidecar_check_address || return
+    [[ $address/ != *://*/map/* ]] || sidecar_check_address || return
 
     sidecar_send "$@" || return
     case $status in

@@ -1,4 +1,4 @@
-"""A client for Gossip Sidecar, for Python 3.9 or later. Copy this file into your project: it needs only the standard library.
+"""The sidecar's HTTP API.
 
 `Client` reads and writes keys, and `Client.follow` returns a `LiveCopy` of a prefix. Threads and forked processes may share both.
 Times are in seconds.
@@ -20,9 +20,9 @@ import socket
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
@@ -67,6 +67,8 @@ class Entry:
 
     value: bytes
     etag: str
+    # The time that an expiring value has left. Only `Client.entries_of` sets it.
+    ttl: float | None = field(default=None, compare=False)
 
     @property
     def text(self) -> str:
@@ -74,11 +76,15 @@ class Entry:
 
 
 class Client:
-    def __init__(self, address: str = DEFAULT_ADDRESS, token: str | None = None, *, timeout: float = _SILENCE_S) -> None:
-        """`token` may be the whole text of a token file, whose first token is then used.
+    def __init__(self, address: str | None = None, token: str | None = None, *, timeout: float = _SILENCE_S) -> None:
+        """`address` is a URL, or the absolute path of a Unix socket: by default $GOSSIP_SIDECAR_URL, or else DEFAULT_ADDRESS.
+
+        `token` may be the whole text of a token file, whose first token is then used.
 
         A call fails if the sidecar is silent for `timeout`, beyond the call's `wait`. That does not affect live copies.
         """
+        if address is None:
+            address = os.environ.get("GOSSIP_SIDECAR_URL") or DEFAULT_ADDRESS
         if not address.startswith(("http://", "/")):
             raise ValueError(f"the address must be a URL such as {DEFAULT_ADDRESS}, or the absolute path of a Unix socket")
         if not timeout > 0:
@@ -93,8 +99,23 @@ class Client:
 
     def entry(self, key: str | int, *, wait: float | None = None) -> Entry | None:
         """Like `get`, but with the value's bytes and ETag."""
-        response = self._transport.request_key_or_absence("GET", key, wait=wait)
+        response = self._transport.request_or_absence("GET", _path_of(key), wait=wait)
         return None if response.status == 404 else Entry(response.body, response.headers["ETag"])
+
+    def get_many(self, keys: Iterable[str | int]) -> dict[str, str]:
+        """The values of those keys that are present, as text, and all from one instant."""
+        return {key: entry.text for key, entry in self.entries_of(keys).items()}
+
+    def entries_of(self, keys: Iterable[str | int]) -> dict[str, Entry]:
+        """Like `get_many`, but with each value's bytes, ETag and ttl."""
+        names = _key_texts(keys)
+        if not names:
+            return {}
+
+        query = {"k": names, "meta": "true"}
+        response = self._transport.request_or_absence("GET", "/map", query=query, headers={"Accept": "application/json"})
+        records = {} if response.status == 404 else json.loads(response.body)
+        return {key: _entry_of(record, record.get("ttlMs")) for key, record in records.items()}
 
     def entries(self, prefix: str) -> dict[str, Entry]:
         """All keys that begin with the prefix."""
@@ -116,21 +137,38 @@ class Client:
         A precondition that fails raises 412. `replicas` is a number, "ready" or "all": if these pods have not confirmed the write
         within `wait`, that raises 504, but the write is kept.
         """
-        if not isinstance(value, (str, bytes)):
-            raise TypeError("the value must be str or bytes")
-
         query = {"ttl": _duration(ttl), "replicas": replicas}
         headers = {"If-Match": if_match, "If-None-Match": "*" if if_absent else None}
-        body = value.encode() if isinstance(value, str) else value
-        return self._transport.request_key("PUT", key, query=query, headers=headers, body=body, wait=wait).headers["ETag"]
+        response = self._transport.request("PUT", _path_of(key), query=query, headers=headers, body=_value_bytes(value), wait=wait)
+        return response.headers["ETag"]
+
+    def put_many(self, values: Mapping[Any, str | bytes], *, ttl: float | None = None, replicas: int | str | None = None,
+                 wait: float | None = None) -> None:
+        """Writes all of up to 1000 keys, or none. Other pods may receive them one by one. The options are those of `put`."""
+        form = urlencode([(_key_text(key), _value_bytes(value)) for key, value in values.items()])
+        if form:
+            query = {"ttl": _duration(ttl), "replicas": replicas}
+            headers = {"Content-Type": "application/x-www-form-urlencoded"}
+            self._transport.request("POST", "/map", query=query, headers=headers, body=form.encode(), wait=wait)
 
     def delete(self, key: str | int, *, replicas: int | str | None = None, wait: float | None = None, if_match: str | None = None) -> bool:
         """Returns whether the key was there. The options are those of `put`, but after a 504 the key may be left: call again."""
-        query = {"replicas": replicas}
-        response = self._transport.request_key_or_absence("DELETE", key, query=query, headers={"If-Match": if_match}, wait=wait)
+        return self._delete(_path_of(key), query={"replicas": replicas}, headers={"If-Match": if_match}, wait=wait) > 0
+
+    def delete_many(self, keys: Iterable[str | int], *, replicas: int | str | None = None, wait: float | None = None) -> int:
+        """Like `delete`, but returns how many of the keys were there."""
+        names = _key_texts(keys)
+        return self._delete("/map", query={"k": names, "replicas": replicas}, wait=wait) if names else 0
+
+    def delete_prefix(self, prefix: str, *, replicas: int | str | None = None, wait: float | None = None) -> int:
+        """Deletes the keys under the prefix that this pod has, and returns their number. An empty prefix is refused."""
+        return self._delete("/map", query={"prefix": _key_text(prefix), "replicas": replicas}, wait=wait)
+
+    def _delete(self, path: str, **options: Any) -> int:
+        response = self._transport.request_or_absence("DELETE", path, **options)
         if response.headers["Remembered"] == "false":
             _warn_of_forgotten_deletion(minute=int(time.monotonic() // 60))
-        return response.status != 404
+        return 0 if response.status == 404 else int(response.headers.get("Deleted", 1))
 
     def follow(self, prefix: str, on_change: Callable[[str, Entry | None], object] | None = None,
                on_error: Callable[[Exception], object] | None = None) -> LiveCopy:
@@ -453,23 +491,21 @@ class _Transport:
         """Connections cannot be pickled, as multiprocessing does with a client."""
         return _Transport, (self.address, self.token, self._timeout)
 
-    def request_key_or_absence(self, method: str, key: str | int, **options: Any) -> _Response:
-        response = self.request_key(method, key, may_be_absent=True, **options)
+    def request_or_absence(self, method: str, path: str, **options: Any) -> _Response:
+        response = self.request(method, path, may_be_absent=True, **options)
 
         # A wrong path gives 404 too, and so may any other server.
         if response.status == 404 and not response.body.startswith(b"none of these keys is present"):
             self._check_address()
         return response
 
-    def request_key(self, method: str, key: str | int, **options: Any) -> _Response:
-        path = "/map/" + quote(_key_text(key), safe="")
-
-        # Unless a proxy removes this part of the address, the sidecar takes it for the beginning of the key.
+    def request(self, method: str, path: str, **options: Any) -> _Response:
+        # Unless a proxy removes this part of the address, the sidecar takes it for the beginning of a key.
         if "/map/" in self._base_path + "/":
             self._check_address()
-        return self.request(method, path, **options)
+        return self._request_unchecked(method, path, **options)
 
-    def request(self, method: str, path: str, **options: Any) -> _Response:
+    def _request_unchecked(self, method: str, path: str, **options: Any) -> _Response:
         idle = self._idle.setdefault(os.getpid(), deque(maxlen=_MAX_IDLE_CONNECTIONS))
         with self._explaining_failures():
             while connection := _take_usable(idle):
@@ -492,12 +528,12 @@ class _Transport:
 
             name = ""
             for line in response:
-                field, _, text = line.partition(b": ")
-                if field == b"event":
+                label, _, text = line.partition(b": ")
+                if label == b"event":
                     name = text.decode().strip()
-                elif field == b"data":
+                elif label == b"data":
                     yield name, json.loads(text)
-                elif field == b"id":
+                elif label == b"id":
                     yield "id", text.decode()
                 else:
                     yield "heartbeat", None
@@ -506,7 +542,7 @@ class _Transport:
     def _check_address(self) -> None:
         """Only the sidecar's API answers a request without a key with 422."""
         try:
-            self.request("GET", "/map/")
+            self._request_unchecked("GET", "/map/")
         except SidecarError as error:
             if error.status == 422:
                 return
@@ -537,7 +573,7 @@ class _Transport:
         authorization = f"Bearer {self.token}" if self.token else None
 
         connection.set_timeout((wait or 0) + self._timeout)
-        target = f"{self._base_path}{path}?{urlencode(parameters)}"
+        target = f"{self._base_path}{path}?{urlencode(parameters, doseq=True)}"
         connection.request(method, target, body, _without_none({**(headers or {}), "Authorization": authorization}))
         return connection.getresponse()
 
@@ -623,6 +659,22 @@ def _key_text(key: object) -> str:
     raise TypeError(f"a key or a prefix must be text or a whole number, but is {key!r}")
 
 
+def _key_texts(keys: Iterable[object]) -> list[str]:
+    if isinstance(keys, (str, bytes, bytearray)):
+        raise TypeError(f"this call takes a list of keys, but got {keys!r}")
+    return [_key_text(key) for key in keys]
+
+
+def _path_of(key: object) -> str:
+    return "/map/" + quote(_key_text(key), safe="")
+
+
+def _value_bytes(value: object) -> bytes:
+    if not isinstance(value, (str, bytes)):
+        raise TypeError("the value must be str or bytes")
+    return value.encode() if isinstance(value, str) else value
+
+
 def _duration(seconds: float | None) -> str | None:
     return None if seconds is None else f"{math.ceil(seconds * 1000)}ms"
 
@@ -631,9 +683,10 @@ def _without_none(fields: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
-def _entry_of(record: dict[str, Any]) -> Entry:
+def _entry_of(record: dict[str, Any], ttl_ms: int | None = None) -> Entry:
     value = record["value"]
-    return Entry(value.encode() if isinstance(value, str) else base64.b64decode(value["base64"]), f'"{record["version"]}"')
+    value_bytes = value.encode() if isinstance(value, str) else base64.b64decode(value["base64"])
+    return Entry(value_bytes, f'"{record["version"]}"', None if ttl_ms is None else ttl_ms / 1000)
 
 
 @functools.lru_cache(maxsize=1)

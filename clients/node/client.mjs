@@ -1,4 +1,4 @@
-// A client for Gossip Sidecar, for Node 18 or later. Copy this file into your project: it needs only the standard library.
+// The sidecar's HTTP API.
 //
 // `Client` reads and writes keys, and `Client.follow` returns a `LiveCopy` of a prefix. Times are in milliseconds.
 
@@ -26,6 +26,9 @@ const WARN_EVERY_MS = 60_000;
 
 // Is sent in place of a token that no header can hold. The sidecar answers 401, which names the cause and ends a live copy's `wait`.
 const MALFORMED_TOKEN = "a malformed token";
+
+// Names a method of `Client` that only this package calls.
+export const HAS_TOMBSTONE = Symbol("hasTombstone");
 
 /** Any failure. `status` is that of the sidecar's response, or null if there was none. */
 export class SidecarError extends Error {
@@ -55,16 +58,16 @@ export class Client {
   #transport;
 
   /**
-   * The address is a URL, or the absolute path of a Unix socket. The token may be the whole text of a token file, whose first token is
-   * then used.
+   * The address is a URL, or the absolute path of a Unix socket: by default $GOSSIP_SIDECAR_URL, or else DEFAULT_ADDRESS. The token may
+   * be the whole text of a token file, whose first token is then used.
    *
    * A call fails if the sidecar is silent for the option `timeout`, beyond the call's `wait`. That does not affect live copies.
    */
-  constructor(address = DEFAULT_ADDRESS, token = null, options) {
+  constructor(address, token = null, options) {
     const { timeout = SILENCE_MS } = checked(options, ["timeout"]);
     if (!(Number.isFinite(timeout) && timeout > 0)) throw new TypeError("the timeout must be a positive number of milliseconds");
 
-    this.#transport = new Transport(address, token, timeout);
+    this.#transport = new Transport(address ?? (process.env.GOSSIP_SIDECAR_URL || DEFAULT_ADDRESS), token, timeout);
   }
 
   /** The value as text, or null if the key is absent. The option `wait` gives the key that long to appear. */
@@ -76,8 +79,25 @@ export class Client {
   /** Like `get`, but with the value's bytes and ETag. */
   async entry(key, options, collection) {
     const { wait } = checked(options === false ? null : options, ["wait"], collection);
-    const response = await this.#transport.requestKeyOrAbsence("GET", key, { wait });
+    const response = await this.#transport.requestOrAbsence("GET", pathOfKey(key), { wait });
     return response.status === 404 ? null : new Entry(response.body, response.headers.etag);
+  }
+
+  /** A Map of those keys that are present, with their values as text, and all from one instant. */
+  async getMany(keys, options) {
+    const entries = await this.entriesOf(keys, options);
+    return new Map([...entries].map(([key, entry]) => [key, entry.text]));
+  }
+
+  /** Like `getMany`, but with each value's bytes and ETag, and the `ttl` that an expiring value has left. */
+  async entriesOf(keys, options) {
+    checked(options, []);
+    const query = { k: keyTexts(keys), meta: true };
+    if (query.k.length === 0) return new Map();
+
+    const response = await this.#transport.requestOrAbsence("GET", "/map", { query, headers: { Accept: "application/json" } });
+    const records = response.status === 404 ? [] : Object.entries(JSON.parse(response.body));
+    return new Map(records.map(([key, record]) => [key, Object.assign(entryOf(record), { ttl: record.ttlMs })]));
   }
 
   /** A Map of all keys that begin with the prefix. */
@@ -106,22 +126,53 @@ export class Client {
    */
   async put(key, value, options) {
     const { ttl, replicas, wait, ifMatch, ifAbsent } = checked(options || null, ["ttl", "replicas", "wait", "ifMatch", "ifAbsent"]);
-    if (typeof value !== "string" && !(value instanceof Uint8Array)) throw new TypeError("the value must be a string or bytes");
+    checkValue(value);
 
     const query = { ttl: duration(ttl), replicas };
     const headers = { "If-Match": ifMatch, "If-None-Match": ifAbsent ? "*" : null };
-    const response = await this.#transport.requestKey("PUT", key, { query, headers, body: value, wait });
+    const response = await this.#transport.request("PUT", pathOfKey(key), { query, headers, body: value, wait });
     return response.headers.etag;
+  }
+
+  /** Writes all of up to 1000 keys of an object or a Map, or none. Other pods may receive them one by one. */
+  async putMany(values, options) {
+    const { ttl, replicas, wait } = checked(options || null, ["ttl", "replicas", "wait"]);
+    const members = pairsOf(values).map(([key, value]) => [keyText(key), jsonOfValue(value)]);
+    if (members.length === 0) return;
+
+    const query = { ttl: duration(ttl), replicas };
+    const body = JSON.stringify(Object.fromEntries(members));
+    await this.#transport.request("POST", "/map", { query, headers: { "Content-Type": "application/json" }, body, wait });
   }
 
   /** Returns whether the key was there. The options are those of `put`, but after a 504 the key may be left: call again. */
   async delete(key, options, collection) {
     // A `ttl` does no harm here, and lets `put` and `delete` share one object of options.
     const { replicas, wait, ifMatch } = checked(options || null, ["ttl", "replicas", "wait", "ifMatch"], collection);
-    const request = { query: { replicas }, headers: { "If-Match": ifMatch }, wait };
-    const response = await this.#transport.requestKeyOrAbsence("DELETE", key, request);
+    return (await this.#delete(pathOfKey(key), { query: { replicas }, headers: { "If-Match": ifMatch }, wait })) > 0;
+  }
+
+  /** Like `delete`, but returns how many of the keys were there. */
+  async deleteMany(keys, options) {
+    const { replicas, wait } = checked(options || null, ["ttl", "replicas", "wait"]);
+    const k = keyTexts(keys);
+    return k.length === 0 ? 0 : this.#delete("/map", { query: { k, replicas }, wait });
+  }
+
+  /** Deletes the keys under the prefix that this pod has, and returns their number. An empty prefix is refused. */
+  async deletePrefix(prefix, options) {
+    const { replicas, wait } = checked(options || null, ["ttl", "replicas", "wait"]);
+    return this.#delete("/map", { query: { prefix: keyText(prefix), replicas }, wait });
+  }
+
+  async #delete(path, request) {
+    const response = await this.#transport.requestOrAbsence("DELETE", path, request);
     if (response.headers.remembered === "false") warnOfForgottenDeletion();
-    return response.status !== 404;
+    return response.status === 404 ? 0 : Number(response.headers.deleted ?? 1);
+  }
+
+  [HAS_TOMBSTONE](key) {
+    return this.#transport.hasTombstone(key);
   }
 
   /**
@@ -281,14 +332,8 @@ export class LiveCopy {
     return reachesAPeer || isAlone ? null : this.#doubt;
   }
 
-  /** A new feed does not mention the keys that were deleted or have expired before it began. */
-  async #wasDeleted(key) {
-    const response = await this.#read("/map", { query: { k: key }, mayBeAbsent: true });
-    return response.headers.tombstone === "true";
-  }
-
-  #read(path, options) {
-    return this.#transport.request("GET", path, { ...options, headers: { Accept: "application/json" }, signal: this.#closed });
+  #read(path) {
+    return this.#transport.request("GET", path, { headers: { Accept: "application/json" }, signal: this.#closed });
   }
 
   #beginCopy() {
@@ -311,8 +356,9 @@ export class LiveCopy {
 
   async #finishCopy() {
     const isBelieved = !this.#doubt || this.#sidecarId === this.#sourceId;
+    // A new feed does not mention the keys that were deleted or have expired before it began.
     for (const key of this.#kept) {
-      if (isBelieved || (await this.#wasDeleted(key))) this.#kept.delete(key);
+      if (isBelieved || (await this.#transport.hasTombstone(key, this.#closed))) this.#kept.delete(key);
     }
     this.#sourceId = this.#sidecarId && this.#kept.size === 0 ? this.#sidecarId : null;
 
@@ -401,8 +447,8 @@ class Transport {
     return new Transport(this.#address, this.#token, timeout);
   }
 
-  async requestKeyOrAbsence(method, key, options) {
-    const response = await this.requestKey(method, key, { ...options, mayBeAbsent: true });
+  async requestOrAbsence(method, path, options) {
+    const response = await this.request(method, path, { ...options, mayBeAbsent: true });
 
     // A wrong path gives 404 too, and so may any other server.
     const isForeign = response.status === 404 && !response.body.toString().startsWith("none of these keys is present");
@@ -410,8 +456,9 @@ class Transport {
     return response;
   }
 
-  requestKey(method, key, options) {
-    return this.request(method, `/map/${encodeURIComponent(keyText(key))}`, options);
+  async hasTombstone(key, signal) {
+    const response = await this.request("GET", "/map", { query: { k: key }, mayBeAbsent: true, signal });
+    return response.headers.tombstone === "true";
   }
 
   async request(method, path, options) {
@@ -472,7 +519,7 @@ class Transport {
 
     const response = await this.#send(body, {
       method,
-      path: `${path}?${new URLSearchParams(withoutNull({ ...query, wait: duration(wait) }))}`,
+      path: `${path}?${queryText({ ...query, wait: duration(wait) })}`,
       headers: withoutNull({ ...headers, Authorization: this.#token ? `Bearer ${this.#token}` : null }),
       timeout: (wait ?? 0) + this.#timeout,
       agent,
@@ -551,6 +598,37 @@ function keyText(key) {
   if (typeof key === "object" && key?.toString && !isList && !String(key).startsWith("[object ")) return String(key);
 
   throw new TypeError(`a key or a prefix must be text or a number, but is ${inspect(key)}`);
+}
+
+function keyTexts(keys) {
+  const isList = typeof keys === "object" && keys?.[Symbol.iterator] && !ArrayBuffer.isView(keys);
+  if (!isList) throw new TypeError(`this call takes a list of keys, but got ${inspect(keys)}`);
+  return Array.from(keys, keyText);
+}
+
+function pathOfKey(key) {
+  return `/map/${encodeURIComponent(keyText(key))}`;
+}
+
+/** A list repeats its parameter. */
+function queryText(query) {
+  const pairs = Object.entries(withoutNull(query)).flatMap(([name, values]) => [values].flat().map((value) => [name, value]));
+  return String(new URLSearchParams(pairs));
+}
+
+function pairsOf(values) {
+  if (values instanceof Map) return [...values];
+  if (Object.prototype.toString.call(values) === "[object Object]") return Object.entries(values);
+  throw new TypeError(`this call takes an object or a Map, but got ${inspect(values)}`);
+}
+
+function checkValue(value) {
+  if (typeof value !== "string" && !(value instanceof Uint8Array)) throw new TypeError("the value must be a string or bytes");
+}
+
+function jsonOfValue(value) {
+  checkValue(value);
+  return typeof value === "string" ? value : { base64: Buffer.from(value).toString("base64") };
 }
 
 let nextWarningAt = 0;

@@ -1,7 +1,7 @@
-// Package sidecar is a client for Gossip Sidecar, for Go 1.19 or later. Copy this file into a folder of your project: it needs
-// only the standard library.
+// Package sidecar is a client for Gossip Sidecar. It needs only the standard library.
 //
-// A Client reads and writes keys, and Client.Follow returns a LiveCopy of a prefix. Goroutines may share both.
+// A Client reads and writes keys, and Client.Follow returns a LiveCopy of a prefix. Sessions keeps logins in the map. Goroutines may
+// share all three.
 package sidecar
 
 import (
@@ -16,6 +16,8 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -60,6 +62,8 @@ func StatusOf(err error) int {
 type Entry struct {
 	Value string
 	ETag  string
+	// TTL is the time that an expiring value has left. Only GetMany sets it.
+	TTL time.Duration
 }
 
 // Options are the optional parts of a request. Nil stands for none.
@@ -93,9 +97,16 @@ type Client struct {
 	http  http.Client
 }
 
-// New takes a URL such as DefaultAddress, or the absolute path of a Unix socket. The token may be empty, or the whole text of a
-// token file, whose first token is then used.
+// New takes a URL, or the absolute path of a Unix socket. An empty address stands for $GOSSIP_SIDECAR_URL, or else DefaultAddress. The
+// token may be empty, or the whole text of a token file, whose first token is then used.
 func New(address, token string) *Client {
+	if address == "" {
+		address = os.Getenv("GOSSIP_SIDECAR_URL")
+	}
+	if address == "" {
+		address = DefaultAddress
+	}
+
 	// Unlike the default transport, this one uses no proxy from the environment.
 	transport := &http.Transport{IdleConnTimeout: idleTimeout, MaxIdleConnsPerHost: maxIdleConnections}
 	base := strings.TrimSuffix(address, "/")
@@ -131,11 +142,39 @@ func firstToken(text string) string {
 
 // Get returns the key's entry, and whether the key is there.
 func (c *Client) Get(ctx context.Context, key string, options *Options) (entry Entry, found bool, err error) {
-	header, body, err := c.doKey(ctx, "GET", key, "", options)
+	header, body, err := c.doMap(ctx, keyRequest("GET", key, ""), options)
 	if StatusOf(err) == http.StatusNotFound {
 		return Entry{}, false, nil
 	}
-	return Entry{string(body), header.Get("ETag")}, err == nil, err
+	return Entry{Value: string(body), ETag: header.Get("ETag")}, err == nil, err
+}
+
+// GetMany returns the entries of those keys that are there, all from one instant.
+func (c *Client) GetMany(ctx context.Context, keys []string) (map[string]Entry, error) {
+	entries := map[string]Entry{}
+	if len(keys) == 0 {
+		return entries, nil
+	}
+
+	_, body, err := c.doMap(ctx, readRequest("/map", url.Values{"k": keys, "meta": {"true"}}, "application/json"), nil)
+	if StatusOf(err) == http.StatusNotFound {
+		return entries, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	var records map[string]record
+	if err := json.Unmarshal(body, &records); err != nil {
+		return nil, err
+	}
+	for key, found := range records {
+		if entry := found.entry(); entry != nil {
+			entry.TTL = time.Duration(found.TTLMs) * time.Millisecond
+			entries[key] = *entry
+		}
+	}
+	return entries, nil
 }
 
 // Entries returns all keys that begin with the prefix.
@@ -167,20 +206,60 @@ func (c *Client) Entries(ctx context.Context, prefix string) (map[string]Entry, 
 
 // Put writes the key, and returns its new ETag.
 func (c *Client) Put(ctx context.Context, key, value string, options *Options) (etag string, err error) {
-	header, _, err := c.doKey(ctx, "PUT", key, value, options)
+	header, _, err := c.doMap(ctx, keyRequest("PUT", key, value), options)
 	return header.Get("ETag"), err
+}
+
+// PutMany writes all of up to 1000 keys, or none. Other pods may receive them one by one.
+func (c *Client) PutMany(ctx context.Context, values map[string]string, options *Options) error {
+	if len(values) == 0 {
+		return nil
+	}
+
+	form := url.Values{}
+	for key, value := range values {
+		form.Set(key, value)
+	}
+	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
+	_, _, err := c.doMap(ctx, request{method: "POST", path: "/map", body: form.Encode(), query: url.Values{}, header: header}, options)
+	return err
 }
 
 // Delete returns whether the key was there. After a 504 the key may be left: call again.
 func (c *Client) Delete(ctx context.Context, key string, options *Options) (found bool, err error) {
-	header, _, err := c.doKey(ctx, "DELETE", key, "", options)
+	count, err := c.delete(ctx, keyRequest("DELETE", key, ""), options)
+	return count > 0, err
+}
+
+// DeleteMany is like Delete, but returns how many of the keys were there.
+func (c *Client) DeleteMany(ctx context.Context, keys []string, options *Options) (count int, err error) {
+	if len(keys) == 0 {
+		return 0, nil
+	}
+	return c.delete(ctx, request{method: "DELETE", path: "/map", query: url.Values{"k": keys}, header: http.Header{}}, options)
+}
+
+// DeletePrefix deletes the keys under the prefix that this pod has, and returns their number. An empty prefix is refused.
+func (c *Client) DeletePrefix(ctx context.Context, prefix string, options *Options) (count int, err error) {
+	return c.delete(ctx, request{method: "DELETE", path: "/map", query: url.Values{"prefix": {prefix}}, header: http.Header{}}, options)
+}
+
+func (c *Client) delete(ctx context.Context, r request, options *Options) (count int, err error) {
+	header, _, err := c.doMap(ctx, r, options)
 	if header.Get("Remembered") == "false" {
 		warnOfForgottenDeletion()
 	}
-	if StatusOf(err) == http.StatusNotFound {
-		return false, nil
+
+	switch {
+	case StatusOf(err) == http.StatusNotFound:
+		return 0, nil
+	case err != nil:
+		return 0, err
+	case header.Get("Deleted") == "":
+		return 1, nil
+	default:
+		return strconv.Atoi(header.Get("Deleted"))
 	}
-	return err == nil, err
 }
 
 // Follow starts a live copy of the keys that begin with the prefix. The callbacks run in the copy's goroutine, and may be nil.
@@ -563,8 +642,11 @@ func readRequest(path string, query url.Values, accept string) request {
 	return request{method: "GET", path: path, query: query, header: http.Header{"Accept": {accept}}}
 }
 
-func keyRequest(method, key, body string, options *Options) request {
-	r := request{method: method, path: "/map/" + url.PathEscape(key), body: body, query: url.Values{}, header: http.Header{}}
+func keyRequest(method, key, body string) request {
+	return request{method: method, path: "/map/" + url.PathEscape(key), body: body, query: url.Values{}, header: http.Header{}}
+}
+
+func (r *request) add(options *Options) {
 	if options.TTL != 0 {
 		r.query.Set("ttl", duration(options.TTL))
 	}
@@ -581,11 +663,10 @@ func keyRequest(method, key, body string, options *Options) request {
 	if options.IfAbsent {
 		r.header.Set("If-None-Match", "*")
 	}
-	return r
 }
 
-// doKey fails with 404 only if the address is that of a sidecar.
-func (c *Client) doKey(ctx context.Context, method, key, value string, options *Options) (http.Header, []byte, error) {
+// doMap fails with 404 only if the address is that of a sidecar.
+func (c *Client) doMap(ctx context.Context, r request, options *Options) (http.Header, []byte, error) {
 	if options == nil {
 		options = &Options{}
 	}
@@ -600,7 +681,8 @@ func (c *Client) doKey(ctx context.Context, method, key, value string, options *
 		}
 	}
 
-	header, body, err := c.do(ctx, keyRequest(method, key, value, options))
+	r.add(options)
+	header, body, err := c.do(ctx, r)
 
 	// A wrong path gives 404 too, and so may any other server.
 	if StatusOf(err) == http.StatusNotFound && !strings.Contains(err.Error(), "none of these keys is present") {
@@ -720,6 +802,7 @@ type record struct {
 	Value      *jsonValue
 	Version    string
 	ModifiedMs *int64
+	TTLMs      int64
 	sidecarID  string // From the latest id of a feed.
 }
 
@@ -727,7 +810,7 @@ func (r record) entry() *Entry {
 	if r.Value == nil {
 		return nil
 	}
-	return &Entry{string(*r.Value), `"` + r.Version + `"`}
+	return &Entry{Value: string(*r.Value), ETag: `"` + r.Version + `"`}
 }
 
 // jsonValue is sent as a string, or as {"base64": …} if it is not text.

@@ -1,0 +1,156 @@
+"""SESSION_ENGINE = "gossip_sidecar.django"
+
+The optional setting GOSSIP_SIDECAR_SESSIONS is a dict with the options `client`, `prefix` and `longest` of `Sessions`.
+"""
+
+from __future__ import annotations
+
+import enum
+import functools
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.conf import settings
+from django.contrib.sessions.backends.base import CreateError, SessionBase, UpdateError
+from django.core.exceptions import ImproperlyConfigured
+from django.core.signals import setting_changed
+from django.dispatch import receiver
+from django.utils.encoding import force_bytes
+from django.utils.module_loading import import_string
+
+from .sessions import Session, SessionEnded, Sessions
+
+_USUAL_BACKEND = "django.contrib.auth.backends.ModelBackend"
+
+
+class _Serializer:
+    """SESSION_SERIALIZER, with the three fields of a usual login as one. That saves a fifth of a login's room."""
+
+    def __init__(self) -> None:
+        self._serializer = import_string(settings.SESSION_SERIALIZER)()
+
+    def dumps(self, data: dict[str, Any], /) -> str:
+        data = dict(data)
+        if data.get("_auth_user_backend") == _USUAL_BACKEND and data.keys() >= {"_auth_user_id", "_auth_user_hash"}:
+            del data["_auth_user_backend"]
+            data["_auth"] = [data.pop("_auth_user_id"), data.pop("_auth_user_hash")]
+
+        # Whoever can write to the map could run code in an application that loads a pickle from it.
+        serialized = self._serializer.dumps(data)
+        if not serialized.startswith(b"{"):
+            raise ImproperlyConfigured("gossip_sidecar.django needs a SESSION_SERIALIZER that writes JSON")
+        return serialized.decode("latin-1")
+
+    def loads(self, text: str, /) -> dict[str, Any]:
+        data = self._serializer.loads(text.encode("latin-1"))
+        if "_auth" in data:
+            data["_auth_user_id"], data["_auth_user_hash"] = data.pop("_auth")
+            data["_auth_user_backend"] = _USUAL_BACKEND
+        return data
+
+
+@functools.cache
+def _sessions() -> Sessions:
+    secrets = [force_bytes(key) for key in [settings.SECRET_KEY, *settings.SECRET_KEY_FALLBACKS]]
+    return Sessions(secrets, serializer=_Serializer(), **getattr(settings, "GOSSIP_SIDECAR_SESSIONS", {}))
+
+
+@receiver(setting_changed)
+def _follow_overridden_settings(**_: object) -> None:
+    _sessions.cache_clear()
+
+
+class _State(enum.Enum):
+    USUAL = enum.auto()
+    # The key is new, and the next save creates its session.
+    KEY_IS_UNWRITTEN = enum.auto()
+    # The browser is to keep its cookie, and nothing is saved.
+    LOGOUT_HAS_FAILED = enum.auto()
+
+
+class SessionStore(SessionBase):
+    _session_key: str | None
+
+    def __init__(self, session_key: str | None = None) -> None:
+        super().__init__(session_key)
+        # Django forgets a key that it cannot load, but a logout needs it.
+        self._cookie = self.session_key
+        self._state = _State.USUAL
+        self._last_stored: Session | None = None
+
+    def exists(self, session_key: str | None) -> bool:
+        return _sessions().load(session_key) is not None
+
+    def load(self) -> dict[str, Any]:
+        self._last_stored = _sessions().load(self.session_key)
+        if self._last_stored is None:
+            self._session_key = None
+            return {}
+        return self._last_stored.data
+
+    def create(self) -> None:
+        self._take_new_key()
+        self.save()
+
+    def cycle_key(self) -> None:
+        """Leaves the writing to `save`. So a login waits only once, and a `set_expiry` after it counts for the longest life."""
+        self.keys()  # Loads the data while the old key has it.
+        if self.session_key and self._state is _State.USUAL:
+            _sessions().retire(self.session_key)
+        self._take_new_key()
+
+    def _take_new_key(self) -> None:
+        self._session_key = _sessions().new_id()
+        self._last_stored = Session(self._session_key, {})
+        self._state = _State.KEY_IS_UNWRITTEN
+        self.modified = True
+
+    def save(self, must_create: bool = False) -> None:
+        if self._state is _State.LOGOUT_HAS_FAILED:
+            return
+        if must_create and self.session_key and self._state is _State.USUAL:
+            raise CreateError
+
+        data = dict(self.items())
+        if self.session_key is None:
+            self._take_new_key()
+
+        if self._state is _State.KEY_IS_UNWRITTEN:
+            self._last_stored = _sessions().create(data, self.get_expiry_age(), self.session_key)
+            self._state = _State.USUAL
+            return
+
+        # After `clear`, Django has not loaded the session.
+        session = self._last_stored or _sessions().load(self.session_key)
+        if session is None:
+            raise UpdateError
+        session.data = data
+        try:
+            _sessions().save(session, self.get_expiry_age())
+        except SessionEnded:
+            raise UpdateError from None
+
+    def delete(self, session_key: str | None = None) -> None:
+        if session_key not in (None, self.session_key):
+            _sessions().log_out(session_key)
+            return
+
+        written_key = None if self._state is _State.KEY_IS_UNWRITTEN else self.session_key
+        try:
+            for key in {written_key, self._cookie}:
+                _sessions().log_out(key)
+        except Exception:
+            # Without a key, the middleware would delete the cookie even with an error page, and a repeated logout would do nothing.
+            self._session_key = self._cookie or written_key
+            self._state = _State.LOGOUT_HAS_FAILED
+            raise
+
+        self._cookie = self._last_stored = None
+        self._state = _State.USUAL
+
+    async def acycle_key(self) -> None:
+        await sync_to_async(self.cycle_key)()
+
+    @classmethod
+    def clear_expired(cls) -> None:
+        """The sidecar does that."""
