@@ -578,7 +578,7 @@ function firstToken(text) {
 }
 
 /** JavaScript itself would drop a misspelt option, or an argument too many, without a word. */
-function checked(options, names, collection) {
+export function checked(options, names, collection) {
   // `keys.map(get)` and `keys.forEach(get)` pass an index in place of the options, and then the collection.
   if (Array.isArray(collection) || collection instanceof Set || collection instanceof Map) return {};
 

@@ -101,7 +101,6 @@ class SessionStore(SessionBase):
 
     def _take_new_key(self) -> None:
         self._session_key = _sessions().new_id()
-        self._last_stored = Session(self._session_key, {})
         self._state = _State.KEY_IS_UNWRITTEN
         self.modified = True
 

@@ -14,7 +14,7 @@ import flask
 from flask import Flask, Request, Response, current_app
 from flask.sessions import SecureCookieSession, SessionMixin, session_json_serializer
 
-from .client import Client
+from .client import Client, SidecarError
 from .sessions import Session, SessionEnded, Sessions
 
 # Those of Flask-Login, and of Flask's tutorials.
@@ -117,7 +117,14 @@ class SessionInterface(flask.sessions.SessionInterface):
         elif session.loaded and not self._sessions.retire(session.loaded.id) and session.first_user:
             # A new id would carry the user past a logout in another tab.
             raise SessionEnded
-        return self._sessions.create(dict(session), age).id if session else None
+
+        try:
+            return self._sessions.create(dict(session), age).id if session else None
+        except SidecarError as error:
+            # The logout has succeeded, even if a full map has no room for its farewell message.
+            if change is _Change.LOGOUT and error.status == 507:
+                return None
+            raise
 
     def _set_cookie(self, app: Flask, session: _Session, response: Response, session_id: str | None) -> None:
         attributes: dict[str, Any] = {

@@ -1,0 +1,151 @@
+// Package gorilla has a Store for github.com/gorilla/sessions whose logouts stick.
+//
+// To log out, set the session's Options.MaxAge to -1, and save it. To give a login a new id, set its ID to "", and save it.
+package gorilla
+
+import (
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/gorilla/sessions"
+
+	sidecar "gossip-sidecar/clients/go"
+)
+
+const (
+	// In seconds, as in the stores that come with gorilla/sessions.
+	defaultMaxAge = 30 * 24 * 3600
+	// A cookie without MaxAge lasts until the browser closes, which a server cannot see.
+	browserSessionAge = 24 * time.Hour
+)
+
+var errNotLoaded = errors.New(`the session has an ID but was not loaded: check the error of Get, and set the ID only to ""`)
+
+// Store implements sessions.Store. Change its fields only before the first request.
+type Store struct {
+	// Options are the defaults for each session's cookie.
+	Options *sessions.Options
+	// Sessions has the client, the prefix and the longest life.
+	Sessions *sidecar.Sessions
+}
+
+// NewStore signs ids with the first secret, and accepts those of the others too.
+func NewStore(secret []byte, formerSecrets ...[]byte) *Store {
+	return &Store{
+		Options:  &sessions.Options{Path: "/", MaxAge: defaultMaxAge, HttpOnly: true, SameSite: http.SameSiteLaxMode},
+		Sessions: sidecar.NewSessions(secret, formerSecrets...),
+	}
+}
+
+// Get returns the request's session, which it loads only once. An error means an outage, and not that nobody is logged in.
+func (s *Store) Get(r *http.Request, name string) (*sessions.Session, error) {
+	return sessions.GetRegistry(r).Get(s, name)
+}
+
+// New is like Get, but loads the session again.
+func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
+	session := sessions.NewSession(s, name)
+	options := *s.Options
+	session.Options, session.IsNew = &options, true
+
+	id := cookieID(r, name)
+	loaded, err := s.Sessions.Load(r.Context(), id)
+	if loaded == nil && err == nil {
+		return session, nil
+	}
+
+	// After a failure this keeps Save from replacing the cookie.
+	session.ID = id
+	if err == nil {
+		err = decode(loaded.Data, session)
+	}
+	session.IsNew = err != nil
+	return session, err
+}
+
+// Save stores the session or logs it out, and only then sets its cookie. A new session is stored once it has values. Save fails with
+// sidecar.ErrSessionEnded if another request has logged the session out.
+func (s *Store) Save(r *http.Request, w http.ResponseWriter, session *sessions.Session) error {
+	var err error
+	switch {
+	case session.Options.MaxAge < 0:
+		err = s.logOut(r, session)
+	case session.ID == "" && session.IsNew && len(session.Values) == 0:
+		return nil
+	case session.ID == "":
+		err = s.create(r, session)
+	case session.IsNew:
+		err = errNotLoaded
+	default:
+		err = s.save(r, session)
+	}
+
+	if err == nil {
+		http.SetCookie(w, sessions.NewCookie(session.Name(), session.ID, session.Options))
+	}
+	return err
+}
+
+func (s *Store) logOut(r *http.Request, session *sessions.Session) error {
+	// The session lacks the cookie's id if this pod does not know it, and has another if the request has created it.
+	for id := range map[string]bool{cookieID(r, session.Name()): true, session.ID: true} {
+		if id == "" {
+			continue
+		}
+		if err := s.Sessions.LogOut(r.Context(), id); err != nil {
+			return err
+		}
+	}
+
+	session.ID, session.IsNew, session.Values = "", true, map[any]any{}
+	return nil
+}
+
+func (s *Store) create(r *http.Request, session *sessions.Session) error {
+	data, err := encode(session, s.Options.MaxAge)
+	if err != nil {
+		return err
+	}
+	if !session.IsNew {
+		if _, err := s.Sessions.Retire(r.Context(), cookieID(r, session.Name())); err != nil {
+			return err
+		}
+	}
+
+	created, err := s.Sessions.Create(r.Context(), data, ageOf(session))
+	if err == nil {
+		session.ID, session.IsNew = created.ID, false
+	}
+	return err
+}
+
+// save loads the session again, since a sessions.Session has no place for what was loaded.
+func (s *Store) save(r *http.Request, session *sessions.Session) error {
+	loaded, err := s.Sessions.Load(r.Context(), session.ID)
+	if err != nil {
+		return err
+	}
+	if loaded == nil {
+		return sidecar.ErrSessionEnded
+	}
+
+	if loaded.Data, err = encode(session, s.Options.MaxAge); err != nil {
+		return err
+	}
+	return s.Sessions.Save(r.Context(), loaded, ageOf(session))
+}
+
+func cookieID(r *http.Request, name string) string {
+	if cookie, err := r.Cookie(name); err == nil {
+		return cookie.Value
+	}
+	return ""
+}
+
+func ageOf(session *sessions.Session) time.Duration {
+	if session.Options.MaxAge == 0 {
+		return browserSessionAge
+	}
+	return time.Duration(session.Options.MaxAge) * time.Second
+}

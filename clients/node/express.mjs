@@ -1,0 +1,164 @@
+// session({ store: new SessionStore(), secret, resave: false, saveUninitialized: false })
+//
+// express-session signs its cookies, so each id that reaches the store is one that a client has been given, or one that was just made.
+
+import { createRequire } from "node:module";
+import { dirname } from "node:path";
+import { fileURLToPath } from "node:url";
+import { DAY_MS, SessionEnded, SessionKeys, bear } from "./sessions.mjs";
+
+// npm installs a folder as a link, and Node would look for express-session only beside the link's target.
+const require = createRequire(import.meta.url);
+const paths = [dirname(fileURLToPath(import.meta.url)), dirname(process.argv[1] ?? "."), "."];
+const { Store } = require(require.resolve("express-session", { paths }));
+
+export class SessionStore extends Store {
+  #keys;
+  #makeSession;
+
+  // By the object in which a request has it: the session as `SessionKeys` has loaded or created it.
+  #sessions = new WeakMap();
+  // Those objects that their request has created, and those that it has saved.
+  #created = new WeakSet();
+  #saved = new WeakSet();
+
+  // The ids that requests have made but not stored, each with the id of the request's cookie if this pod does not know that one.
+  #unwritten = new Map();
+  #endedRequests = new FinalizationRegistry((id) => this.#unwritten.delete(id));
+
+  /** express.d.mts describes the options. */
+  constructor(options) {
+    super();
+    this.#keys = new SessionKeys(options);
+  }
+
+  /** express-session sets this, and calls it to replace an id that `get` has not found. A logout needs the id that was replaced. */
+  set generate(makeSession) {
+    this.#makeSession = makeSession;
+  }
+
+  get generate() {
+    return (request) => {
+      const unknownId = request.sessionID;
+      this.#makeSession.call(this, request);
+      this.#unwritten.set(request.sessionID, unknownId);
+      this.#endedRequests.register(request, request.sessionID);
+    };
+  }
+
+  get(id, callback) {
+    respond(callback, this.#get(id));
+  }
+
+  createSession(request, data) {
+    const object = super.createSession(request, data);
+    if (this.#sessions.has(data)) this.#sessions.set(object, this.#sessions.get(data));
+    return object;
+  }
+
+  set(id, object, callback) {
+    this.#saved.add(object);
+    respond(callback, this.#set(id, object));
+  }
+
+  touch(id, object, callback) {
+    respond(callback, this.#touch(id, object));
+  }
+
+  destroy(id, callback) {
+    respond(callback, this.#logOut(id));
+  }
+
+  regenerate(request, callback) {
+    respond(callback, this.#regenerate(request));
+  }
+
+  async #get(id) {
+    const session = await this.#keys.load(id);
+    if (!session) return null;
+
+    // The cookie's expiry is not stored, or each request would change the data.
+    const { cookie } = session.data;
+    const expires = cookie?.originalMaxAge == null ? {} : { expires: new Date(Date.now() + cookie.originalMaxAge).toISOString() };
+    const object = { ...structuredClone(session.data), ...(cookie && { cookie: { ...cookie, ...expires } }) };
+    this.#sessions.set(object, session);
+    return object;
+  }
+
+  async #set(id, object) {
+    const data = dataOf(object);
+    const age = ageOf(object);
+    const known = this.#sessions.get(object);
+
+    // Until its cookie is sent, nobody can have logged a session out. So a remember-me after the login counts for the longest life.
+    const isUnsent = this.#created.has(object) && object.req?.res?.headersSent === false;
+    const hasOtherAge = known?.data.cookie?.originalMaxAge !== data.cookie?.originalMaxAge;
+    if (isUnsent && hasOtherAge) return this.#create(id, object);
+
+    // With `saveUninitialized`, each probe and each junk cookie would otherwise take room.
+    if (this.#unwritten.has(id)) return Object.keys(data).some((name) => name !== "cookie") ? this.#create(id, object) : undefined;
+
+    const session = known?.id === id ? Object.assign(known, { data }) : { id, data };
+    try {
+      await this.#keys.save(session, age);
+    } catch (error) {
+      if (!(error instanceof SessionEnded)) throw error;
+
+      // A request that has outlived its session saves nothing. For other callers, `set` is documented to insert.
+      if (session !== known && !object.req && !(await this.#keys.wasLoggedOut(id))) await this.#create(id, object);
+    }
+  }
+
+  async #create(id, object) {
+    this.#sessions.set(object, await this.#keys.create(dataOf(object), ageOf(object), id));
+    this.#created.add(object);
+    this.#unwritten.delete(id);
+  }
+
+  /** Keeps the stored data, apart from the cookie's attributes. */
+  async #touch(id, object) {
+    const session = this.#sessions.get(object) ?? (await this.#keys.load(id));
+    if (!session) return;
+
+    session.data.cookie = dataOf(object).cookie;
+    await this.#keys.save(session, ageOf(object)).catch((error) => {
+      if (!(error instanceof SessionEnded)) throw error;
+    });
+  }
+
+  async #logOut(id) {
+    const cookieId = this.#unwritten.has(id) ? this.#unwritten.get(id) : id;
+    const isSigned = true;
+    if (cookieId) await this.#keys.logOut(cookieId, isSigned);
+  }
+
+  /** After a failure, the inherited method replaces the cookie all the same, and a repeated logout would do nothing. */
+  async #regenerate(request) {
+    // Passport, like the manual of express-session, saves first in a logout, and not in a login. Only a login may go unconfirmed.
+    const isLogout = this.#saved.has(request.session);
+    const ending = this.#logOut(request.sessionID);
+    await (isLogout ? ending : ending.catch(bear(504)));
+
+    request.sessionID = undefined;
+    this.generate(request);
+  }
+}
+
+/** Of the cookie, it has only what is set. */
+function dataOf(object) {
+  const data = JSON.parse(JSON.stringify(object));
+  if (data.cookie) delete data.cookie.expires;
+  return data;
+}
+
+/** A cookie without an expiry lasts until the browser closes, which a server cannot see. */
+function ageOf({ cookie }) {
+  const expires = cookie?.expires ? new Date(cookie.expires) - Date.now() : DAY_MS;
+  return cookie?.originalMaxAge ?? expires;
+}
+
+/** The callback runs outside the promise, so that what it throws is not taken for the store's failure. */
+function respond(callback, promise) {
+  const callBack = (...results) => process.nextTick(callback ?? (() => {}), ...results);
+  promise.then((result) => callBack(null, result), callBack);
+}
