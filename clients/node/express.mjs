@@ -77,7 +77,6 @@ export class SessionStore extends Store {
     const session = await this.#keys.load(id);
     if (!session) return null;
 
-    // The cookie's expiry is not stored, or each request would change the data.
     const { cookie } = session.data;
     const expires = cookie?.originalMaxAge == null ? {} : { expires: new Date(Date.now() + cookie.originalMaxAge).toISOString() };
     const object = { ...structuredClone(session.data), ...(cookie && { cookie: { ...cookie, ...expires } }) };
@@ -144,10 +143,11 @@ export class SessionStore extends Store {
   }
 }
 
-/** Of the cookie, it has only what is set. */
+/** Leaves out what differs from one request to the next: the cookie's expiry, and the millisecond that its age loses at times. */
 function dataOf(object) {
   const data = JSON.parse(JSON.stringify(object));
-  if (data.cookie) delete data.cookie.expires;
+  delete data.cookie?.expires;
+  if (data.cookie?.originalMaxAge) data.cookie.originalMaxAge = Math.round(data.cookie.originalMaxAge / 100) * 100;
   return data;
 }
 
