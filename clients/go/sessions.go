@@ -114,9 +114,9 @@ func (s *Sessions) Load(ctx context.Context, id string) (*Session, error) {
 
 	markerKey, dataKey := s.keys(id)
 	found, err := s.Client.GetMany(ctx, []string{markerKey, dataKey})
-	marker, hasMarker := found[markerKey]
+	marker, hasMarkerKey := found[markerKey]
 	data, hasData := found[dataKey]
-	if !hasMarker || marker.Value != "" || !hasData {
+	if hasMarker := hasMarkerKey && marker.Value == ""; !hasMarker || !hasData {
 		return nil, err
 	}
 	return &Session{ID: id, Data: json.RawMessage(data.Value), stored: data, expiresAt: time.Now().Add(data.TTL)}, nil

@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Union
 
-from .client import Client, SidecarError
+from .client import Client, Entry, SidecarError
 
 Secrets = Union[str, bytes, Sequence[Union[str, bytes]]]
 
@@ -123,12 +123,10 @@ class Sessions:
         if not session_id or not self._is_signed(session_id):
             return None
 
-        marker, data_key = self._keys(session_id)
-        found = self._client.entries_of([marker, data_key])
-        if marker not in found or found[marker].value or data_key not in found:
+        entry = self._data_entry(session_id)
+        if entry is None:
             return None
 
-        entry = found[data_key]
         stored = _Stored(entry.text, time.monotonic() + (entry.ttl or 0), entry.etag)
         return Session(session_id, self._serializer.loads(stored.text), stored)
 
@@ -148,10 +146,10 @@ class Sessions:
             self._write_data(session, text, age, if_match=(unchanged and unchanged.etag) or "*")
 
         # The write may have beaten the deletion of the data by a logout on another pod.
-        marker, data_key = self._keys(session.id)
-        found = self._client.get_many([marker, data_key])
-        if found.get(marker) != "" or data_key not in found:
-            self._client.delete_many(found.keys() & {data_key})
+        if self._data_entry(session.id) is None:
+            _, data_key = self._keys(session.id)
+            with _bearing(412):
+                self._client.delete(data_key, if_match="*")
             raise SessionEnded
 
     def log_out(self, session_id: str | None) -> None:
@@ -172,6 +170,12 @@ class Sessions:
     def retire(self, session_id: str) -> bool:
         """Ends a loaded session without waiting for other pods, as when a login replaces it. Returns whether it was still there."""
         return self._client.delete_many(self._keys(session_id)) > 0
+
+    def _data_entry(self, session_id: str) -> Entry | None:
+        marker, data_key = self._keys(session_id)
+        found = self._client.entries_of([marker, data_key])
+        has_marker = marker in found and not found[marker].value
+        return found.get(data_key) if has_marker else None
 
     def _write_data(self, session: Session, text: str, age: float, if_match: str | None = None) -> None:
         """After a 504 the write is kept, and a pod that is out of reach is no reason to fail the request."""

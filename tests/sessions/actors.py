@@ -1,0 +1,166 @@
+"""What a case works with: two pods with a shop in each, the network between them, and browsers."""
+
+import contextlib
+import http.cookies
+import json
+import socket
+import subprocess
+import threading
+import time
+
+from harness.report import assert_same
+from harness.sidecar import new_ip, request
+from harness.stage import Stage
+from harness.wait import until
+
+PEER_PORT = 46747
+SHOP_PORT = 8000
+
+# Without a delay, gossip is faster than the next request, and hides a write that does not wait.
+DELAY_S = 0.01
+
+
+class Network:
+    """Carries all that the sidecars send each other."""
+
+    def __init__(self, stage):
+        self.stage = stage
+        self.is_cut = False
+        self.sockets = []
+
+    def relay(self, ip, target_ip):
+        listener = self.stage.enter_context(socket.create_server((ip, PEER_PORT)))
+        self.stage.callback(listener.shutdown, socket.SHUT_RDWR)
+        threading.Thread(target=self.accept, args=[listener, target_ip], daemon=True).start()
+
+    def accept(self, listener, target_ip):
+        with contextlib.suppress(OSError):
+            while True:
+                caller, _ = listener.accept()
+                self.sockets.append(caller)
+                with contextlib.suppress(OSError):
+                    self.connect(caller, socket.create_connection((target_ip, PEER_PORT)))
+
+    def connect(self, *ends):
+        self.sockets.append(ends[1])
+        for source, target in [ends, ends[::-1]]:
+            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            threading.Thread(target=self.copy, args=[source, target], daemon=True).start()
+
+    def copy(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                time.sleep(DELAY_S)
+                if not self.is_cut:
+                    target.sendall(data)
+            target.shutdown(socket.SHUT_WR)
+
+    def close_connections(self):
+        sockets, self.sockets = self.sockets, []
+        for it in sockets:
+            with contextlib.suppress(OSError), it:
+                it.shutdown(socket.SHUT_RDWR)
+
+    @contextlib.contextmanager
+    def cut(self):
+        self.is_cut = True
+        yield
+        # They have lost bytes.
+        self.close_connections()
+        self.is_cut = False
+
+
+class Shop:
+    """An application beside its sidecar. Each page answers with the cart, or with 500 and the error.
+
+    /visit                  puts a hat into the cart
+    /login?remember=SECS    logs in under a new id, and keeps the cart
+    /logout?farewell        logs out in the framework's usual way; Flask then leaves a message
+    /me                     401 unless the user is logged in
+    /save?cart=…&gate=KEY   the same; between loading and saving the session, it waits for that key
+
+    Its variables are SECRETS, the first of which signs; AGE, which also makes each request renew the session; and LONGEST.
+    """
+
+    def __init__(self, stage, sidecar, **variables):
+        self.sidecar = sidecar
+        self.ip = new_ip()
+
+        store = stage.store
+        variables = store.variables | {"IP": self.ip, "GOSSIP_SIDECAR_URL": sidecar.url, "SECRETS": "first-secret"} | variables
+        log = stage.folder / f"{self.ip}.log"
+        with log.open("w") as file:
+            process = stage.spawn(store.command, env=variables, stdout=file, stderr=subprocess.STDOUT)
+
+        until("the shop answers", lambda: process.poll() is not None or Browser().get(self, "/me").status, log.read_text)
+        assert process.poll() is None, log.read_text()
+
+    def accepts(self, cookie):
+        response = Browser(cookie).get(self, "/me")
+        assert response.status in (200, 401), response
+        return response.status == 200
+
+    def entries(self):
+        """Those of the sessions, by key."""
+        return json.loads(self.sidecar.get("/map?prefix=sessions/&meta=true", headers={"Accept": "application/json"}))
+
+
+class Browser:
+    """Any answer may replace or delete its cookie, even an error. It keeps the cookie beyond its expiry, as a thief would."""
+
+    def __init__(self, cookie=None):
+        self.cookie = cookie
+
+    def get(self, shop, target):
+        response = request((shop.ip, SHOP_PORT), "GET", target, headers={"Cookie": f"sid={self.cookie}"} if self.cookie else {})
+        for line in response.headers.get_all("Set-Cookie", []):
+            self.cookie = http.cookies.SimpleCookie(line.partition(";")[0])["sid"].value or None
+        return response
+
+    def do(self, shop, target):
+        """A request that must succeed. Returns the cart."""
+        response = self.get(shop, target)
+        assert response.status == 200, (target, response)
+        return response.body.decode()
+
+
+def log_in(shop, query=""):
+    browser = Browser()
+    browser.do(shop, f"/login?{query}")
+    assert browser.cookie
+    return browser
+
+
+class ShopStage(Stage):
+    """One run of a case, with one store."""
+
+    def __init__(self, binary, store):
+        super().__init__(binary)
+        self.store = store
+        self.network = Network(self)
+        self.callback(self.network.close_connections)
+        self.pods = []
+
+    def one_shop(self, settings=None, **variables):
+        [sidecar] = self.sidecars(1, **settings or {})
+        return Shop(self, sidecar, **variables)
+
+    def two_shops(self, ready_count=2, **settings):
+        """DNS lists so many as ready, the first one first."""
+        ips = [new_ip(), new_ip()]
+        names = {"SERVICE_DNS_NAME": ",".join(ips), "READY_DNS_NAME": ",".join(ips[:ready_count]), "DNS_CACHE_TIME": "1s"}
+        for ip in ips:
+            hidden_ip = new_ip()
+            self.network.relay(ip, hidden_ip)
+            self.pods.append(self.sidecar(ip, PEER_BIND=hidden_ip, MY_POD_IP=ip, **names, **settings))
+
+        self.converge()
+        return [Shop(self, sidecar) for sidecar in self.pods]
+
+    def converge(self):
+        for pod in self.pods:
+            until("the pods are in touch", lambda pod=pod: pod.status("PUT", "/map/touch?replicas=1&wait=5s") in (201, 204), pod.log)
+
+
+def assert_refused(cookies, *shops):
+    assert_same([cookie for cookie in cookies if any(shop.accepts(cookie) for shop in shops)], [])

@@ -1,0 +1,80 @@
+// A shop with gorilla/sessions. Shop in ../../actors.py describes its pages.
+package main
+
+import (
+	"fmt"
+	"log"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	sidecar "gossip-sidecar/clients/go"
+	"gossip-sidecar/clients/go/gorilla"
+)
+
+var store *gorilla.Store
+
+func main() {
+	var secrets [][]byte
+	for _, secret := range strings.Fields(os.Getenv("SECRETS")) {
+		secrets = append(secrets, []byte(secret))
+	}
+	store = gorilla.NewStore(secrets[0], secrets[1:]...)
+	store.Sessions.Longest = time.Duration(number(os.Getenv("LONGEST"))) * time.Second
+	if age := number(os.Getenv("AGE")); age > 0 {
+		store.Options.MaxAge = age
+	}
+
+	log.Fatal(http.ListenAndServe(os.Getenv("IP")+":8000", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := page(w, r); err != nil {
+			http.Error(w, err.Error(), http.StatusInternalServerError)
+		}
+	})))
+}
+
+func page(w http.ResponseWriter, r *http.Request) error {
+	session, err := store.Get(r, "sid")
+	if err != nil {
+		return err
+	}
+
+	// A number, which must keep its type.
+	_, isLoggedIn := session.Values["user"].(int64)
+	switch {
+	case r.URL.Path == "/visit":
+		session.Values["cart"] = "hat"
+	case r.URL.Path == "/login":
+		session.ID = ""
+		session.Values["user"] = int64(7)
+		if age := number(r.FormValue("remember")); age > 0 {
+			session.Options.MaxAge = age
+		}
+	case r.URL.Path == "/logout":
+		session.Options.MaxAge = -1
+	case !isLoggedIn:
+		w.WriteHeader(http.StatusUnauthorized)
+		return nil
+	case r.URL.Path == "/save":
+		if gate := r.FormValue("gate"); gate != "" {
+			if _, _, err := store.Sessions.Client.Get(r.Context(), gate, &sidecar.Options{Wait: time.Minute}); err != nil {
+				return err
+			}
+		}
+		session.Values["cart"] = r.FormValue("cart")
+	}
+
+	if err := session.Save(r, w); err != nil {
+		return err
+	}
+	cart, _ := session.Values["cart"].(string)
+	fmt.Fprint(w, cart)
+	return nil
+}
+
+// number is 0 for an empty text.
+func number(text string) int {
+	value, _ := strconv.Atoi(text)
+	return value
+}

@@ -1,0 +1,111 @@
+// Takes the place of express-session where npm's registry is out of reach. It makes the calls to a store that the package documents,
+// and those of its base class `Store`. The GitHub workflow runs the same tests with the real package.
+
+const { createHmac, randomUUID } = require("node:crypto");
+const { EventEmitter } = require("node:events");
+
+class Cookie {
+  constructor(originalMaxAge = null) {
+    this.maxAge = originalMaxAge;
+  }
+
+  set maxAge(ms) {
+    this.originalMaxAge = ms;
+    this.expires = ms === null ? null : new Date(Date.now() + ms);
+  }
+}
+
+class Session {
+  #request;
+  #id;
+
+  constructor(request, data) {
+    this.#request = request;
+    this.#id = request.sessionID;
+    Object.assign(this, data);
+  }
+
+  get req() {
+    return this.#request;
+  }
+
+  save(callback) {
+    this.req.sessionStore.set(this.#id, this, callback);
+  }
+
+  regenerate(callback) {
+    this.req.sessionStore.regenerate(this.req, callback);
+  }
+
+  destroy(callback) {
+    delete this.req.session;
+    this.req.sessionStore.destroy(this.#id, callback);
+  }
+}
+
+class Store extends EventEmitter {
+  createSession(request, data) {
+    request.session = new Session(request, { ...data, cookie: new Cookie(data.cookie.originalMaxAge) });
+    return request.session;
+  }
+}
+
+const sign = (id, secret) => `${id}.${createHmac("sha256", secret).update(id).digest("hex")}`;
+const contentOf = (session) => JSON.stringify({ ...session, cookie: null });
+
+function idOf(request, { name, secret }) {
+  const value = request.headers.cookie?.match(`(?:^|; )${name}=([^;]*)`)?.[1] ?? "";
+  const [id] = value.split(".");
+  return [secret].flat().some((it) => sign(id, it) === value) ? id : undefined;
+}
+
+/** Sets the cookie, and holds the response back until the store is done. */
+function finishWithResponse(request, response, options, cookieId) {
+  const first = { id: request.sessionID, content: contentOf(request.session) };
+  const end = response.end.bind(response);
+
+  response.end = (...values) => {
+    const { session, sessionID: id } = request;
+    if (!session) return end(...values);
+
+    const isModified = id !== first.id || contentOf(session) !== first.content;
+    const isNew = id !== cookieId;
+    const wantsSave = isModified || (isNew ? options.saveUninitialized : options.resave);
+    if (isNew && !wantsSave) return end(...values);
+
+    if (isNew || options.rolling) response.setHeader("Set-Cookie", `${options.name}=${sign(id, [options.secret].flat()[0])}`);
+    options.store[wantsSave ? "set" : "touch"](id, session, (error) => {
+      if (error) console.error(error);
+      end(...values);
+    });
+  };
+}
+
+module.exports = function session(given) {
+  const options = { name: "connect.sid", ...given };
+  const { store } = options;
+
+  store.generate = (request) => {
+    request.sessionID = randomUUID();
+    request.session = new Session(request, { cookie: new Cookie(options.cookie?.maxAge) });
+  };
+
+  return (request, response, next) => {
+    const cookieId = idOf(request, options);
+    Object.assign(request, { sessionStore: store, sessionID: cookieId });
+
+    function begin(error, data) {
+      if (error) return next(error);
+
+      if (data) store.createSession(request, data);
+      else store.generate(request);
+      finishWithResponse(request, response, options, cookieId);
+      next();
+    }
+
+    if (cookieId) store.get(cookieId, begin);
+    else begin();
+  };
+};
+
+module.exports.Store = Store;

@@ -1,0 +1,76 @@
+"""Makes a shop for each session store, from a folder such as clients/."""
+
+import os
+import shutil
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+from harness.commands import run
+
+HERE = Path(__file__).resolve().parent
+
+# NODE_MODULES names a folder with express-session, express and passport from npm. Debian has only the last two.
+NODE_PATH = os.environ.get("NODE_MODULES") or f"{HERE}/stand-in:/usr/share/nodejs"
+# GORILLA names another folder with sessions/ and securecookie/.
+GORILLA = Path(os.environ.get("GORILLA") or "/usr/share/gocode/src/github.com/gorilla")
+
+
+@dataclass
+class Store:
+    name: str
+    command: list
+    variables: dict
+
+
+def python_stores(clients, folder):
+    variables = {"PYTHONPATH": str(clients / "python"), "PYTHONDONTWRITEBYTECODE": "1", "DATABASE": str(folder / "users.db")}
+    django, flask = ([sys.executable, HERE / f"shops/{name}_shop.py"] for name in ["django", "flask"])
+    run(*django, "migrate", env=variables | {"SECRETS": "any"})
+
+    return [
+        Store("Django", django, variables),
+        Store("Flask", [*flask, "clear"], variables),
+        Store("Flask with pop", [*flask, "pop"], variables),
+        Store("Flask-Login", [*flask, "flask-login"], variables),
+    ]
+
+
+def node_stores(clients, folder):
+    (folder / "node_modules").mkdir()
+    (folder / "node_modules/gossip-sidecar").symlink_to(clients / "node")
+    shop = [shutil.which("node"), shutil.copy(HERE / "shops/express-shop.mjs", folder)]
+
+    variables = {"NODE_PATH": NODE_PATH}
+    return [Store("Express", [*shop, "destroy"], variables), Store("Passport", [*shop, "passport"], variables)]
+
+
+def go_stores(clients, folder):
+    shutil.copy(HERE / "shops/gorilla/main.go", folder)
+    go = prepare_go_module(folder)
+    go("mod", "edit", f"-replace=gossip-sidecar/clients/go={clients}/go")
+    go("build", "-o", "shop", ".")
+    return [Store("gorilla", [folder / "shop"], {})]
+
+
+def go_variables(folder):
+    """Go needs a folder for its cache even where HOME is not set. All programs of a run share it."""
+    return {"GOPROXY": "off", "GOFLAGS": "-mod=mod", "GOPATH": str(folder / "path"), "GOCACHE": str(folder.parent / "go-cache")}
+
+
+def prepare_go_module(folder):
+    """An application's module, with gorilla's from Debian. Returns a function that runs `go` there."""
+
+    def go(*arguments):
+        return run("go", *arguments, cwd=folder, env=os.environ | go_variables(folder))
+
+    go("mod", "init", "shop")
+    for name in ["sessions", "securecookie"]:
+        module = shutil.copytree(GORILLA / name, folder / "_gorilla" / name)
+        if not (module / "go.mod").exists():
+            (module / "go.mod").write_text(f"module github.com/gorilla/{name}\n")
+        go("mod", "edit", f"-replace=github.com/gorilla/{name}={module}")
+    return go
+
+
+MAKERS = {"python": python_stores, "node": node_stores, "go": go_stores}
