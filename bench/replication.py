@@ -107,10 +107,8 @@ def features(options):
 
 def offer(rate, windows, ip):
     """Calls the recipe's limiter at random moments; returns how many calls it admitted in each second."""
-    # In this worker process, the recipe's client takes the place of the benchmarks' own.
-    sys.path.insert(0, str(REPO / "examples/clients"))
-    sys.modules.pop("client", None)
-    from client import Client
+    sys.path.append(str(REPO / "clients/python"))
+    from gossip_sidecar import Client
 
     sidecar = Client(f"http://{ip}:8080")
     recipe = {}

@@ -14,9 +14,6 @@ import (
 	"time"
 )
 
-// Version is that of the sidecar with which this package was released.
-const Version = "0.12.0"
-
 const (
 	day        = 24 * time.Hour
 	longestTTL = 366 * day

@@ -1,4 +1,4 @@
-"""What only client.py can meet: processes that fork, among them the real gunicorn and uWSGI, and callbacks that a thread cannot serve.
+"""What only the Python client can meet: processes that fork, among them the real gunicorn and uWSGI, and callbacks that a thread cannot serve.
 
 Usage: tests/clients/forks.py BINARY    Needs gunicorn and uwsgi_python3. The last line is the verdict: "client-forks: N passed, N failed".
 """
@@ -22,8 +22,8 @@ from harness.stage import Stage
 from harness.wait import until_same
 from idle import await_idle_threads
 
-sys.path.append(str(ROOT / "examples/clients"))
-from client import Client, Status
+sys.path.append(str(ROOT / "clients/python"))
+from gossip_sidecar import Client, Status
 
 WORKERS = 3
 
@@ -162,7 +162,7 @@ def the_copy_outlives_a_callback(stage, sidecar, on_change, words):
 def the_workers_follow(stage, sidecar, command):
     sidecar.put("flags/shop", b"first")
     ip = new_ip()
-    paths = f"{ROOT}/examples/clients:{ROOT}/tests/clients"
+    paths = f"{ROOT}/clients/python:{ROOT}/tests/clients"
     environment = {"PATH": os.environ["PATH"], "SIDECAR": sidecar.url, "PYTHONPATH": paths, "PYTHONDONTWRITEBYTECODE": "1"}
     server = stage.spawn(command.format(address=f"{ip}:8000").split(), env=environment, cwd=stage.folder, start_new_session=True)
     stage.callback(os.killpg, server.pid, signal.SIGKILL)

@@ -3,7 +3,7 @@
 import json
 import os
 
-from client import Client
+from gossip_sidecar import Client
 from idle import await_idle_threads
 
 sidecar = Client(os.environ["SIDECAR"])

@@ -109,6 +109,10 @@ fn the_version_is_the_same_everywhere() {
         "compose.yaml",
         "Dockerfile.scratch",
         "examples/README.md",
+        "clients/README.md",
+        "clients/python/pyproject.toml",
+        "clients/node/package.json",
+        "clients/go/client.go",
         "docs/HELM.md",
         "docs/INSTALL.md",
         "docs/MINIMAL.md",
@@ -138,6 +142,8 @@ fn named_versions(text: &str) -> Vec<&str> {
         "\nappVersion: ",
         "gossip-sidecar, version: ",
         "name = \"gossip-sidecar\"\nversion = \"",
+        "\"version\": \"",
+        "const Version = \"",
     ];
     let after_markers = markers.iter().flat_map(|marker| text.split(marker).skip(1));
     let versions = after_markers.map(|rest| {

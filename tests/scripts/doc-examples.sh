@@ -85,6 +85,7 @@ sed "$to_demo" "$document" | awk -v folder="$scratch/work" '
 coproc shell {
     cd "$scratch/work" || exit
     eval "$export_line"
+    export PYTHONPATH=$root/clients/python PYTHONDONTWRITEBYTECODE=1
     # shellcheck disable=SC2317 # called by the examples; curl shows no progress on a terminal either
     curl() { command curl --silent --show-error --max-time 75 "$@"; }
     while read -r _; do

@@ -1,24 +1,24 @@
 #!/usr/bin/env bash
-# Runs the clients in examples/clients against the real binary: the lines of their README, the shell's functions, and then the
+# Runs the clients in clients/ against the real binary: the lines of their README, the shell's functions, and then the
 # scenarios in tests/docs/clients. A language that is not installed is skipped.
 # Usage: tests/scripts/example-clients.sh BINARY
 root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 # shellcheck source=tests/scripts/lib/nodes.sh
 source "$root/tests/scripts/lib/nodes.sh" clients "${1:?usage: tests/scripts/example-clients.sh BINARY}"
-clients=$root/examples/clients
+clients=$root/clients
 drivers=()
 
-# snippet LANGUAGE: prints the README's block, with the address of node 1.
-snippet() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/ { /^\`\`\`/d; s|http://localhost:4747|${url[1]}|; p }" "$clients/README.md"; }
+# snippet LANGUAGE: prints the README's block.
+snippet() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/ { /^\`\`\`/d; p }" "$clients/README.md"; }
 
 # check_snippet LANGUAGE COMMAND...
 check_snippet() {
     fetch -X DELETE -o /dev/null "${url[1]}/map/flags/new-shop"
-    same "$(timeout "$hang_limit" "${@:2}" 2>&1)" $'changed: flags/new-shop\non' "$1: the lines of the README work"
+    same "$(GOSSIP_SIDECAR_URL=${url[1]} timeout "$hang_limit" "${@:2}" 2>&1)" $'changed: flags/new-shop\non' "$1: the lines of the README work"
 }
 
 prepare_python() {
-    cp "$clients/client.py" .
+    cp -r "$clients/python/gossip_sidecar" .
     snippet python >main.py
     check_snippet Python python3 main.py
 
@@ -28,7 +28,8 @@ prepare_python() {
 }
 
 prepare_node() {
-    cp "$clients/client.mjs" .
+    mkdir node_modules
+    ln -s "$clients/node" node_modules/gossip-sidecar
     snippet js >main.mjs
     check_snippet Node node main.mjs
     same "$(timeout "$hang_limit" node "$root/tests/docs/clients/long-line.mjs" "${url[1]}" 2>&1)" '1000000 characters, searched 1 times' \
@@ -37,15 +38,18 @@ prepare_node() {
 }
 
 prepare_go() {
-    mkdir sidecar driver readme
-    cp "$clients/client.go" sidecar
+    mkdir driver readme _client
+    cp "$clients"/go/*.go _client
     cp "$root/tests/docs/clients/driver.go" driver
-    printf 'module shop\n\ngo 1.19\n' >go.mod
-    same "$(gofmt -l sidecar driver 2>&1)" '' "Go: the files are formatted"
+
+    # Without the requirements of its adapter, which shows that the client has none.
+    sed '/^require/d' "$clients/go/go.mod" >_client/go.mod
+    printf 'module shop\ngo 1.19\nrequire %s v0.0.0\nreplace %s => ./_client\n' gossip-sidecar/clients/go{,} >go.mod
+    same "$(gofmt -l driver 2>&1)" '' "Go: the files are formatted"
 
     cat >readme/main.go <<END
 package main
-import ("context"; "fmt"; "log"; "time"; "shop/sidecar")
+import ("context"; "fmt"; "log"; "time"; sidecar "gossip-sidecar/clients/go")
 func main() {
 ctx := context.Background()
 $(snippet go)
@@ -83,15 +87,15 @@ check_child_shells() {
     local expected=$'1 usage: sidecar_get KEY\ngreen' names
 
     for names in "${functions[*]}" "${functions[*]} ${helpers[*]}"; do
-        same "$(outcome env SIDECAR="$SIDECAR" bash -euc "source '$clients/client.sh'; export -f $names; bash -c '$calls'")" \
+        same "$(outcome env SIDECAR="$SIDECAR" bash -euc "source '$clients/shell/client.sh'; export -f $names; bash -c '$calls'")" \
             "$expected" "shell: a child works after export -f $names"
     done
     same "$(outcome env SIDECAR="$SIDECAR" bash -c "$(declare -f "${functions[@]}"); $calls")" "$expected" "shell: and with declare -f"
 }
 
 check_shell() {
-    # shellcheck source=examples/clients/client.sh
-    source "$clients/client.sh"
+    # shellcheck source=clients/shell/client.sh
+    source "$clients/shell/client.sh"
 
     for SIDECAR in "${url[1]}" "$scratch/http.sock"; do
         same "$(outcome sidecar_put a%2Fb @text 5m)" '0 ' "shell: writes through $SIDECAR"
@@ -109,6 +113,7 @@ check_shell() {
 
     check_curl_options
     check_child_shells
+    same "$(SIDECAR='' GOSSIP_SIDECAR_URL=${url[1]} outcome sidecar_get sky)" '0 blue' "shell: GOSSIP_SIDECAR_URL is the default address"
 
     SIDECAR=http://$net.2:8081
     same "$(outcome sidecar_get a | cut -c-6)" '2 curl' "shell: so does a sidecar that is down"

@@ -102,7 +102,8 @@ class Shop:
 
     def entries(self):
         """Those of the sessions, by key."""
-        return json.loads(self.sidecar.get("/map?prefix=sessions/&meta=true", headers={"Accept": "application/json"}))
+        lines = self.sidecar.get("/map?prefix=sessions/", headers={"Accept": "application/x-ndjson"}).splitlines()
+        return {record["key"]: record for record in map(json.loads, lines)}
 
 
 class Browser:

@@ -100,7 +100,7 @@ class Driver:
         proxy = stage.enter_context(socket.socket())
         proxy.bind(("127.0.0.1", 0))
         environment = dict.fromkeys(["http_proxy", "HTTP_PROXY"], f"http://127.0.0.1:{proxy.getsockname()[1]}")
-        environment |= {"NODE_USE_ENV_PROXY": "1", "PYTHONPATH": str(ROOT / "examples/clients"), "PATH": os.environ["PATH"]}
+        environment |= {"NODE_USE_ENV_PROXY": "1", "PYTHONPATH": str(ROOT / "clients/python"), "PATH": os.environ["PATH"]}
 
         # A client.sh that reads this file takes headers for values.
         stage.file(".curlrc", "include\n")

@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-CLIENT = Path(__file__).resolve().parents[3] / "examples/clients/client.sh"
+CLIENT = Path(__file__).resolve().parents[3] / "clients/shell/client.sh"
 
 # The value comes through standard input, since it may be too long for an argument.
 SCRIPTS = {"get": 'sidecar_get "$1"', "put": 'value=$(cat; echo .); sidecar_put "$1" "${value%.}"', "delete": 'sidecar_delete "$1"'}

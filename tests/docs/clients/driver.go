@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"shop/sidecar"
+	sidecar "gossip-sidecar/clients/go"
 )
 
 type object = map[string]any
@@ -19,6 +19,7 @@ type object = map[string]any
 type request struct {
 	Call, Address, Token, Key, Hex, Replicas string
 	Keys                                     []string
+	Pairs                                    [][2]string
 	TTL, Wait, Timeout                       float64
 	IfMatch                                  string `json:"if_match"`
 	IfAbsent                                 bool   `json:"if_absent"`
@@ -83,6 +84,27 @@ func call(r request) (any, error) {
 		return client.Put(ctx, r.Key, string(value), options)
 	case "delete":
 		return client.Delete(ctx, r.Key, options)
+	case "get_many":
+		entries, err := client.GetMany(ctx, r.Keys)
+		texts := object{}
+		for key, entry := range entries {
+			texts[key] = entry.Value
+		}
+		return texts, err
+	case "entries_of":
+		return showEntries(client.GetMany(ctx, r.Keys))
+	case "put_many":
+		values := map[string]string{}
+		for _, pair := range r.Pairs {
+			value, err := hex.DecodeString(pair[1])
+			must(err)
+			values[pair[0]] = string(value)
+		}
+		return nil, client.PutMany(ctx, values, options)
+	case "delete_many":
+		return client.DeleteMany(ctx, r.Keys, options)
+	case "delete_prefix":
+		return client.DeletePrefix(ctx, r.Key, options)
 	case "put_at_once":
 		return atOnce(r.Keys, func(key string) (any, error) { return client.Put(ctx, key, key, nil) }), nil
 	case "get_at_once":

@@ -5,7 +5,7 @@ import { existsSync, writeSync } from "node:fs";
 import net from "node:net";
 import { createInterface } from "node:readline";
 import { inspect } from "node:util";
-import { Client, DEFAULT_ADDRESS, SidecarError } from "../../../examples/clients/client.mjs";
+import { Client, DEFAULT_ADDRESS, SidecarError } from "../../../clients/node/index.mjs";
 
 // Like Node 18 on a machine with IPv6, whichever Node and machine this is.
 net.setDefaultAutoSelectFamily?.(false);
@@ -51,6 +51,11 @@ const calls = {
   entries: async ({ key }) => showEntries(await client.entries(key)),
   put: (request) => client.put(request.key, Buffer.from(request.hex, "hex"), optionsOf(request)),
   delete: (request) => client.delete(request.key, optionsOf(request)),
+  get_many: async ({ keys }) => Object.fromEntries(await client.getMany(keys)),
+  entries_of: async ({ keys }) => showEntries(await client.entriesOf(keys)),
+  put_many: (request) => client.putMany(new Map(request.pairs.map(([key, hex]) => [key, Buffer.from(hex, "hex")])), optionsOf(request)),
+  delete_many: (request) => client.deleteMany(request.keys, optionsOf(request)),
+  delete_prefix: (request) => client.deletePrefix(request.key, optionsOf(request)),
   put_at_once: ({ keys }) => Promise.all(keys.map((key) => client.put(key, key))),
   get_at_once: ({ keys }) => Promise.all(keys.map((key) => client.get(key))),
   put_after_pause({ key, until_file }) {
@@ -86,6 +91,11 @@ const calls = {
       ["5000", () => client.get("bans/7", 5000)],
       ["bans/8", () => client.get(["bans/7", "bans/8"])],
       ["Promise", () => client.get(Promise.resolve("bans/7"))],
+      ["list of keys", () => client.deleteMany("bans/7")],
+      ["list of keys", () => client.getMany("bans/7")],
+      ["object or a Map", () => client.putMany(["bans/7", "new"])],
+      ["string or bytes", () => client.putMany({ "bans/7": 1 })],
+      ["undefined", () => client.deletePrefix()],
       ["limit", () => client.entries("bans/", { limit: 1 })],
       ["undefined", () => client.put(undefined, "new")],
       ["id: 7", () => client.get({ id: 7 })],

@@ -8,7 +8,7 @@ import uuid
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from client import DEFAULT_ADDRESS, Client, SidecarError
+from gossip_sidecar import DEFAULT_ADDRESS, Client, SidecarError
 
 
 def show_entry(entry):
@@ -65,6 +65,21 @@ class Calls:
     def delete(self, key, **options):
         return self.client.delete(key, **options)
 
+    def get_many(self, keys):
+        return self.client.get_many(keys)
+
+    def entries_of(self, keys):
+        return show_entries(self.client.entries_of(keys))
+
+    def put_many(self, pairs, **options):
+        return self.client.put_many({key: bytes.fromhex(hex) for key, hex in pairs}, **options)
+
+    def delete_many(self, keys, **options):
+        return self.client.delete_many(keys, **options)
+
+    def delete_prefix(self, key, **options):
+        return self.client.delete_prefix(key, **options)
+
     def put_at_once(self, keys):
         with ThreadPoolExecutor(len(keys)) as pool:
             return list(pool.map(lambda key: self.client.put(key, key), keys))
@@ -91,6 +106,10 @@ class Calls:
             ("None", lambda: self.client.put(None, "new")),
             ("True", lambda: self.client.delete(True)),
             ("None", lambda: self.client.entries(None)),
+            ("list of keys", lambda: self.client.delete_many("bans/7")),
+            ("list of keys", lambda: self.client.get_many("bans/7")),
+            ("str or bytes", lambda: self.client.put_many({"bans/7": 1})),
+            ("None", lambda: self.client.delete_prefix(None)),
             ("None", lambda: self.client.follow(None)),
             ("async", lambda: self.client.follow("bans/", async_callback)),
             ("async", lambda: self.client.follow("bans/", on_error=async_callback)),

@@ -1,6 +1,6 @@
 // Prints how many times the Node client's live copy searches a long value for line ends. The value arrives in many chunks.
 // Usage: node long-line.mjs ADDRESS
-import { Client } from "../../../examples/clients/client.mjs";
+import { Client } from "../../../clients/node/index.mjs";
 
 const LENGTH = 1_000_000;
 

@@ -1,4 +1,4 @@
-"""One set of scenarios for the clients in examples/clients. Most run in every language, over TCP and over the Unix socket.
+"""One set of scenarios for the clients in clients/. Most run in every language, over TCP and over the Unix socket.
 
 Usage: tests/docs/clients/scenarios.py BINARY LANGUAGE=COMMAND...    The command starts the driver. SCENARIOS=PATTERN picks some by name.
 
