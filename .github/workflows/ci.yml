@@ -64,6 +64,24 @@ jobs:
       - run: docker cp built:/gossip-sidecar "$RUNNER_TEMP/gossip-sidecar"
       - run: tests/scripts/smoke.sh "$RUNNER_TEMP/gossip-sidecar"
 
+  # .ci/run reaches no registry of npm, so it has only a stand-in for express-session.
+  express:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container: rust:1.100.1-bookworm
+    env:
+      NODE_MODULES: /tmp/real/node_modules
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - run: .ci/install node npm
+      - run: npm install --prefix /tmp/real express express-session passport
+      - run: ./test.sh sessions 'Express|Passport|node'
+
   # What the README promises a newcomer. Outside a container, a job runs as an ordinary user.
   oldest-rust:
     runs-on: ubuntu-24.04

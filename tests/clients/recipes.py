@@ -35,9 +35,8 @@ from harness.sidecar import NET, request
 from harness.stage import Stage
 from harness.wait import until
 
-# The recipes import the client from the reader's folder.
-sys.path.append(str(ROOT / "examples/clients"))
-from client import Client, SidecarError
+sys.path.append(str(ROOT / "clients/python"))
+from gossip_sidecar import Client, SidecarError
 
 BINARY = Path(sys.argv[1]).resolve()
 PAGES = ["docs/RECIPES.md", "examples/README.md"]
@@ -187,11 +186,10 @@ def check_cache(group):
     same("cache: other entries stay", cached("kept", prices.get), 1)
 
 
-def logins_recipe():
-    """The functions of both blocks. The second imports the first."""
-    names = module("logins.py")
-    with mock.patch.dict(sys.modules, logins=types.SimpleNamespace(**names)):
-        return types.SimpleNamespace(**names | module("renewal.py"))
+def logins_recipe(pod):
+    """The block's functions, in the application of this pod."""
+    with mock.patch.dict(os.environ, GOSSIP_SIDECAR_URL=pod.url, SECRET_KEY="secret"):
+        return types.SimpleNamespace(**module("logins.py"))
 
 
 def error_status(function, *arguments, **options):
@@ -203,75 +201,43 @@ def error_status(function, *arguments, **options):
 
 
 def check_logins(group):
-    logins = logins_recipe()
-    first, second, _ = clients = [Client(pod.url) for pod in group.pods]
+    first, second, _ = applications = [logins_recipe(pod) for pod in group.pods]
 
-    logins.log_in(first, "brief", "alice", ttl=5)
-    logins.log_out(first, "brief")
-    same("log-ins: a log-out takes room", group.pods[0].stat("storeBytes") > 0, True)
-    eventually("log-ins: but only until the session would have ended", lambda: group.pods[0].stat("storeBytes") == 0)
+    cookie = second.log_in("alice")
+    same("log-ins: all pods know the session", [it.user_of(cookie) for it in applications], ["alice"] * 3)
+    same("log-ins: neither key shows the cookie", [cookie in str(it) for it in Client(group.pods[0].url).entries("").items()], [False] * 2)
 
-    logins.log_in(second, "secret", "alice")
-    same("log-ins: all pods know the session", [logins.is_logged_in(it, "secret") for it in clients], [True] * 3)
-    same("log-ins: it is not active without its second key", logins.is_active(second, "secret"), False)
-
-    before = group.pods[1].stat("storeBytes")
-    logins.renew(second, "secret")
-    eventually("log-ins: a renewal makes it active", lambda: all(logins.is_active(it, "secret") for it in clients))
-    same("log-ins: the page has a renewal's size", f"takes {group.pods[1].stat('storeBytes') - before} bytes" in TEXT, True)
-    same("log-ins: neither key shows the cookie", ["secret" in str(it) for it in first.entries("").items()], [False] * 2)
-
-    logins.log_out(first, "secret")
-    logins.renew(second, "secret")
-    until("the late renewal is everywhere", lambda: all(it.entries("") == second.entries("") for it in clients))
-    same("log-ins: a renewal after the log-out does not undo it", [logins.is_active(it, "secret") for it in clients], [False] * 3)
-
-
-def check_logins_in_full_map(group):
-    logins = logins_recipe()
-    first, second, _ = clients = [Client(pod.url) for pod in group.pods]
-    promised = int(re.search(r"4 MiB holds ([\d ]+) sessions", TEXT)[1].replace(" ", ""))
-
-    count = 0
-    while not (status := error_status(logins.log_in, first, str(count), "u" * 36)):
-        count += 1
-    same(f"log-ins: {count} fill the map, as the page says", (status, count // 1000 * 1000), (507, promised))
-
-    same("log-ins: the full map has the sessions", [logins.is_logged_in(it, "0") for it in clients], [True] * 3)
-    for cookie in range(count):
-        logins.log_out(second, str(cookie))
-    same("log-ins: all of them can log out", [it.entries("") for it in clients], [{}] * 3)
+    first.log_out(cookie)
+    same("log-ins: all pods refuse it after the log-out", [it.user_of(cookie) for it in applications], [None] * 3)
+    same("log-ins: a request without a cookie is nobody's", (first.user_of(None), first.log_out(None)), (None, None))
 
 
 def check_logins_beside_dead_pod(group):
-    logins = logins_recipe()
     *living, dead = group.pods
-    first, second = (Client(pod.url) for pod in living)
+    first, second = (logins_recipe(pod) for pod in living)
 
     dead.crash()
-    same("log-ins: a dead pod still counts as ready", error_status(first.put, "probe", "1", replicas="ready"), 504)
-    logins.log_in(first, "cookie", "alice")
-    eventually("log-ins: a log-in survives that", lambda: logins.is_logged_in(second, "cookie"))
-    same("log-ins: a log-out reports it", error_status(logins.log_out, first, "cookie"), 504)
-    eventually("log-ins: the living pods refuse the session anyway", lambda: not logins.is_logged_in(second, "cookie"))
+    same("log-ins: a dead pod still counts as ready", error_status(Client(living[0].url).put, "probe", "1", replicas="ready"), 504)
+    cookie = first.log_in("alice")
+    eventually("log-ins: a log-in survives that", lambda: second.user_of(cookie))
+    same("log-ins: a log-out reports it", error_status(first.log_out, cookie), 504)
+    eventually("log-ins: the living pods refuse the session anyway", lambda: not second.user_of(cookie))
 
 
 def sessions_after_crash(stage, **settings):
     """Two users log in, one logs out, and the only pod crashes. Returns who is logged in after its restart."""
-    logins = logins_recipe()
     [pod] = stage.sidecars(1, **settings)
-    sidecar = Client(pod.url)
+    logins = logins_recipe(pod)
+    cookies = {user: logins.log_in(user) for user in ["stays", "leaves"]}
 
     def logged_in():
-        return [it for it in ["stays", "leaves"] if logins.is_logged_in(sidecar, it)]
+        return [user for user, cookie in cookies.items() if logins.user_of(cookie)]
 
-    logins.log_in(sidecar, "stays", "alice")
-    logins.log_in(sidecar, "leaves", "bob")
     if "SNAPSHOT_FILE" in settings:
         pod.stop()  # A graceful stop saves the sessions.
         pod.start_again()
 
-    logins.log_out(sidecar, "leaves")
+    logins.log_out(cookies["leaves"])
     same("log-ins: one session is left before the crash", logged_in(), ["stays"])
     pod.crash()
     pod.start_again()
@@ -598,7 +564,6 @@ with suite("recipes"), Stage(BINARY) as stage:
     each_in_a_new_group(check_nginx, check_nginx_stop, check_prometheus, check_traefik, check_traefik_with_files)
     each_in_a_new_group(check_leader, READY_DNS_NAME=",".join(PODS[:2]))
 
-    for_logins = {"READY_DNS_NAME": ",".join(PODS), "MAX_STORE_BYTES": "4MiB"}
-    each_in_a_new_group(check_logins, check_logins_in_full_map, check_logins_beside_dead_pod, **for_logins)
+    each_in_a_new_group(check_logins, check_logins_beside_dead_pod, READY_DNS_NAME=",".join(PODS))
     check_logins_after_crash(stage)
     check_demo(stage)

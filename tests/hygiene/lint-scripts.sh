@@ -25,8 +25,9 @@ language_of() {
     esac
 }
 
+# lint-clients.sh checks the package as a whole.
 has_right_types() {
-    [[ $1 == tests/* ]] || mypy --disallow-untyped-defs --follow-imports=silent --no-error-summary --cache-dir="$scratch/mypy" "$1"
+    [[ $1 == tests/* || $1 == clients/* ]] || mypy --disallow-untyped-defs --follow-imports=silent --no-error-summary --cache-dir="$scratch/mypy" "$1"
 }
 
 while read -r file; do

@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The folder `tests` is left out, since it also names the pages of the last release.
-const FOLDERS: [&str; 8] = [".ci", ".github", "bench", "clients", "deploy", "docs", "examples", "src"];
+const FOLDERS: [&str; 8] =
+    [".ci", ".github", "bench", "clients", "deploy", "docs", "examples", "src"];
 
 /// The links of this template lead from the page that is made of it.
 const TEMPLATE: &str = "bench/page.md";

@@ -5,6 +5,7 @@ Usage: tests/sessions/cases.py BINARY [PATTERN]    Needs `.ci/install python-fra
 PATTERN picks runs by their names. The last line is the verdict: "session-cases: N passed, N failed".
 """
 
+import functools
 import json
 import random
 import re
@@ -31,8 +32,12 @@ DAY = 24 * HOUR
 CASES = []
 
 
-def case(function):
-    CASES.append(function)
+def case(function=None, *, stores=""):
+    """`stores` is a pattern for the names of those that the case concerns."""
+    if function is None:
+        return functools.partial(case, stores=stores)
+
+    CASES.append((function, stores))
     return function
 
 
@@ -163,7 +168,8 @@ def a_second_tab_undoes_no_logout(stage):
     assert_refused(cookies, *shops)
 
 
-@case
+# The store for gorilla loads the session again before it saves, which leaves no room for the gate. packages.py has its rule.
+@case(stores="^(?!gorilla)")
 def a_save_that_beats_the_deletion_of_the_data_leaves_nothing_behind(stage):
     here, there = stage.two_shops()
     browser = log_in(here)
@@ -180,9 +186,8 @@ def a_save_that_beats_the_deletion_of_the_data_leaves_nothing_behind(stage):
         there.sidecar.put("gate", "open")
 
     assert_refused({tab.cookie} - {None}, here, there)
-    if stage.store.name != "gorilla":  # It loads the session again before it saves, and so writes nothing here.
-        stage.converge()
-        assert_same((here.entries(), there.entries()), ({}, {}))
+    stage.converge()
+    assert_same((here.entries(), there.entries()), ({}, {}))
 
 
 @case
@@ -311,6 +316,26 @@ def only_the_applications_own_secrets_open_a_session(stage):
     assert_refused([cookie], old, rotated)
 
 
+@case(stores="Django")
+def the_manual_has_the_room_that_logins_take(stage):
+    shop = stage.one_shop()
+    log_in(shop)
+    login_bytes = shop.sidecar.stat("storeBytes")
+    marker_days, data_days = (round(ttl / DAY) for ttl in ttls_of(shop))
+
+    [marker_key, _] = sorted(shop.entries())
+    shop.sidecar.put("x" * len(marker_key), "", "ttl=1h")
+    marker_bytes = shop.sidecar.stat("storeBytes") - login_bytes
+
+    def logins_a_day(marker_days, data_days):
+        return 4 * 2**20 / (marker_bytes * marker_days + (login_bytes - marker_bytes) * data_days)
+
+    page = " ".join((ROOT / "docs/RECIPES.md").read_text().split())
+    assert f"A login takes {login_bytes} bytes" in page, login_bytes
+    assert f"room for {logins_a_day(marker_days, data_days) // 10:.0f}0 logins a day** with Django's lifetime of {data_days} days" in page
+    assert f"for {logins_a_day(1, 8 / 24) // 1000:.0f} 000 with one of 8 hours" in page
+
+
 # --- the rules are removed ---------------------------------------------------------------------------------------------------------------
 
 SOURCES = {"python": "python/gossip_sidecar/sessions.py", "node": "node/sessions.mjs", "go": "go/sessions.go"}
@@ -330,8 +355,12 @@ MUTATIONS = {
 }
 
 
+def name_of(function, store):
+    return f"{store.name}: {function.__name__.replace('_', ' ')}"
+
+
 def run_case(binary, function, store):
-    name = f"{store.name}: {function.__name__.replace('_', ' ')}"
+    name = name_of(function, store)
     with counting_errors(name), ShopStage(binary, store) as stage:
         function(stage)
         check(True, name)
@@ -368,9 +397,9 @@ def main(binary, pattern=""):
             for language in MAKERS:
                 if re.search(pattern, f"{language}: without {rule}"):
                     runs.append(pool.submit(run_mutation, binary, rule, language, work))
-        for function in CASES:
+        for function, concerned in CASES:
             for store in stores:
-                if re.search(pattern, f"{store.name}: {function.__name__.replace('_', ' ')}"):
+                if re.search(concerned, store.name) and re.search(pattern, name_of(function, store)):
                     runs.append(pool.submit(run_case, binary, function, store))
 
         # An expired wait is raised only here.

@@ -37,7 +37,8 @@ from project import cure
 from waits import side_by_side, until
 
 # Each session is named for when it logs out.
-COOKIES = ["before-death", "at-death", "alone", "after-return", "after-boot", "never"]
+# Each is named for when it logs out.
+USERS = ["before-death", "at-death", "alone", "after-return", "after-boot", "never"]
 
 ENDED_PHASES = ["Succeeded", "Failed"]
 
@@ -594,59 +595,58 @@ def recipe(group, node, function, *arguments):
     pod = min(group.pods_on(node), key=is_terminating)
     [sandbox] = processes_of([pod], command="sleep\0inf")
 
-    program = f"import client, logins; print(logins.{function}(client.Client(), *{arguments}))"
-    done = attempt("nsenter", f"--target={sandbox}", "--net", sys.executable, "-c", program, cwd=group.folder)
+    program = ["env", f"PYTHONPATH={ROOT}/clients/python", "SECRET_KEY=secret", sys.executable, "-B", "-c"]
+    call = f"import logins; print(logins.{function}(*{arguments}))"
+    done = attempt("nsenter", f"--target={sandbox}", "--net", *program, call, cwd=group.folder)
     return (done.stdout + done.stderr).splitlines()[-1]
 
 
-def check_log_out(group, node, cookie, fault_time):
+def check_log_out(group, node, cookies, user, fault_time):
     """Repeats the log-out until it succeeds, as the recipe says."""
-    until(f"the log-out {cookie}", lambda: recipe(group, node, "log_out", cookie) == "None")
+    until(f"the log-out {user}", lambda: recipe(group, node, "log_out", cookies[user]) == "None")
     waited = time.monotonic() - fault_time
-    group.check(waited <= COMEBACK_SECS, f"the log-out {cookie} succeeds on {node.name} after {waited:.0f} s", "that is too late")
+    group.check(waited <= COMEBACK_SECS, f"the log-out {user} succeeds on {node.name} after {waited:.0f} s", "that is too late")
 
 
-def check_sessions(group, when, last_log_out):
-    valid = COOKIES[COOKIES.index(last_log_out) + 1 :]
+def check_sessions(group, cookies, when, last_log_out):
+    valid = USERS[USERS.index(last_log_out) + 1 :]
     for node in group.rack.nodes:
-        found = {cookie: recipe(group, node, "is_logged_in", cookie) for cookie in COOKIES}
-        group.check(found == {it: str(it in valid) for it in COOKIES}, f"{when}: {node.name} has exactly the sessions {valid}", found)
+        found = [recipe(group, node, "user_of", cookies[user]) for user in USERS]
+        group.check(found == [it if it in valid else "None" for it in USERS], f"{when}: {node.name} has exactly the sessions {valid}", found)
 
 
 @case("site-log-ins", dns_cache=True, nodes=2, alone=True)
 def a_node_dies_and_returns_and_then_the_power_fails(group):
     """The control plane loses its power too. After the install, no command repairs anything."""
     survivor, victim = group.rack.nodes
-    shutil.copy(ROOT / "examples/clients/client.py", group.folder)
     (group.folder / "logins.py").write_text(block("docs/RECIPES.md", "# logins.py"))
     install_site(group)
 
-    for cookie in COOKIES:
-        recipe(group, victim, "log_in", cookie, "ada")
-    recipe(group, survivor, "log_out", "before-death")
-    check_sessions(group, "installed", "before-death")
+    cookies = {user: recipe(group, victim, "log_in", user) for user in USERS}
+    recipe(group, survivor, "log_out", cookies["before-death"])
+    check_sessions(group, cookies, "installed", "before-death")
 
     # The dead node's file is to hold the sessions that end without that node.
     time.sleep(SAFE_AGE_SECS)
     died = time.monotonic()
     victim.power_off()
 
-    refusal = recipe(group, survivor, "log_out", "at-death")
+    refusal = recipe(group, survivor, "log_out", cookies["at-death"])
     group.check("SidecarError: 504" in refusal, "a log-out gets 504 while the dead pod counts as ready", refusal)
-    check_log_out(group, survivor, "at-death", died)
-    check_log_out(group, survivor, "alone", died)
+    check_log_out(group, survivor, cookies, "at-death", died)
+    check_log_out(group, survivor, cookies, "alone", died)
 
     old_writers = set(writes.writers(group.namespace))
     returned = time.monotonic()
     victim.power_on()
     victim.await_ready()
     await_new_writers(group, old_writers, 1)
-    check_sessions(group, "the node is back", "alone")
-    check_log_out(group, victim, "after-return", returned)
+    check_sessions(group, cookies, "the node is back", "alone")
+    check_log_out(group, victim, cookies, "after-return", returned)
 
     time.sleep(SAFE_AGE_SECS)
     booted = cut_all_power(group)
-    check_sessions(group, "the power is back", "after-return")
+    check_sessions(group, cookies, "the power is back", "after-return")
     for node in group.rack.nodes:
-        check_log_out(group, node, "after-boot", booted)
-    check_sessions(group, "in the end", "after-boot")
+        check_log_out(group, node, cookies, "after-boot", booted)
+    check_sessions(group, cookies, "in the end", "after-boot")

@@ -348,6 +348,47 @@ def any_key_and_any_value_survive(stage):
 
 
 @scenario
+def several_keys_are_written_read_and_deleted_at_once(stage):
+    client, sidecar, peer = stage.client_and_sidecars(2)
+    values = dict(zip(["", *ODD_KEYS], itertools.cycle(ODD_VALUES)))
+    client.call("put_many", pairs=[[key, value.hex()] for key, value in values.items()], ttl=3600, replicas="all", wait=60)
+    assert_same(values_of(stage.client(peer).call("entries_of", keys=[*values, "absent"])), values)
+    assert 3500_000 < int(peer.request("GET", "/map?k=a/b").headers["Ttl"].removesuffix("ms")) <= 3600_000
+
+    sidecar.put("text", "Zoë")
+    assert_same([client.call("get_many", keys=keys) for keys in [["text"], ["text", "absent"], ["absent"], []]], [{"text": "Zoë"}] * 2 + [{}] * 2)
+
+    assert_same(client.call("delete_prefix", "a/", replicas="all", wait=60), 3)
+    assert_same([client.call("delete_many", keys=keys) for keys in [["text"], ["text"], []]], [1, 0, 0])
+    with fails(422, "empty prefix"):
+        client.call("delete_prefix", "")
+    assert_same(client.call("delete_many", keys=list(values), replicas="all", wait=60), len(values) - 3)
+    assert_same((client.call("delete_prefix", "a/"), client.call("put_many", pairs=[]), peer.stat("keys")), (0, None, 0))
+
+
+@scenario
+def several_keys_are_written_all_or_none(stage):
+    client, sidecar = stage.client_and_sidecars(1, MAX_STORE_BYTES="4KiB")
+    with fails(507):
+        client.call("put_many", pairs=[[str(number), "31"] for number in range(100)])
+    assert_same(sidecar.stat("keys"), 0)
+
+
+@scenario(over_socket=False)
+def a_wrong_address_does_not_make_several_keys_absent(stage):
+    [sidecar] = stage.sidecars(1)
+    for address in [sidecar.url + "/v1", sidecar.url + "/map", Proxy(stage, sidecar, "/kv").url]:
+        client = stage.client_at(address)
+        for call, arguments, result in [("get_many", {"keys": ["ban"]}, {"ban": "yes"}), ("delete_many", {"keys": ["ban"]}, 1),
+                                        ("delete_prefix", {"key": "b"}, 1)]:
+            sidecar.put("ban", b"yes")
+            try:
+                assert_same(client.call(call, **arguments), result)
+            except Failure as failure:
+                assert "is not the address of a sidecar" in failure.reason, failure
+
+
+@scenario
 def a_prefix_may_have_several_pages(stage):
     [sidecar] = stage.sidecars(1)
     expected = {f"many/a+{index}": b"1" for index in range(2500)}

@@ -1,0 +1,116 @@
+"""Django's own tests of a session backend, from its source distribution, and those of what only this adapter does.
+
+Usage: tests/sessions/django_suite.py BINARY    Needs the Python of `.ci/install python-frameworks`.
+
+DJANGO_TESTS names the folder tests/ of another Django. The last line is the verdict: "django-suite: N passed, N failed".
+"""
+
+import os
+import pickle
+import sys
+import unittest
+from pathlib import Path
+
+import django
+from django.conf import settings
+from harness import ROOT
+from harness.report import check, suite
+from harness.stage import Stage
+
+sys.path += [str(ROOT / "clients/python"), os.environ.get("DJANGO_TESTS") or str(Path(sys.prefix, "tests"))]
+
+settings.configure(
+    SESSION_ENGINE="gossip_sidecar.django",
+    SECRET_KEY="secret",
+    INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions", "sessions_tests"],
+    DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
+    USE_TZ=False,
+)
+django.setup()
+
+from django.contrib.auth.models import User
+from django.contrib.sessions.backends.base import CreateError
+from django.core import management
+from django.core.exceptions import ImproperlyConfigured
+from django.test import Client as Browser
+from django.test import SimpleTestCase, TestCase, override_settings
+from gossip_sidecar import Client, SidecarError
+from gossip_sidecar.django import SessionStore
+from sessions_tests.tests import SessionTestsMixin
+
+
+class DjangosTests(SessionTestsMixin, SimpleTestCase):
+    backend = SessionStore
+
+
+class PickleSerializer:
+    dumps = staticmethod(pickle.dumps)
+    loads = staticmethod(pickle.loads)
+
+
+def saved(data):
+    session = SessionStore()
+    session.update(data)
+    session.save()
+    return session
+
+
+class AdaptersTests(TestCase):
+    def test_any_login_comes_back_as_it_was(self):
+        usual = {"_auth_user_id": "1", "_auth_user_hash": "abc", "_auth_user_backend": "django.contrib.auth.backends.ModelBackend"}
+        for data in [usual | {"name": "Zoë"}, usual | {"_auth_user_backend": "shop.Backend"}, dict(list(usual.items())[1:])]:
+            self.assertEqual(dict(SessionStore(saved(data).session_key).items()), data)
+
+    def test_djangos_test_client_logs_in_and_out(self):
+        browser = Browser()
+        browser.force_login(User.objects.create_user("ann"))
+        key = browser.session.session_key
+        self.assertIn("_auth_user_id", SessionStore(key))
+
+        browser.logout()
+        self.assertFalse(SessionStore().exists(key))
+
+    def test_no_value_is_a_pickle(self):
+        with override_settings(SESSION_SERIALIZER="__main__.PickleSerializer"), self.assertRaises(ImproperlyConfigured):
+            saved({"cart": "hat"})
+
+    def test_a_key_is_never_created_twice(self):
+        session = saved({"cart": "hat"})
+        key = session.session_key
+        session.flush()
+
+        with self.assertRaises(CreateError):
+            SessionStore(key).save(must_create=True)
+
+    def test_a_renewal_keeps_what_another_request_has_saved(self):
+        key = saved({"cart": "hat"}).session_key
+        first, second = SessionStore(key), SessionStore(key)
+        self.assertEqual(first["cart"], "hat")
+        second["cart"] = "scarf"
+        second.save()
+
+        with override_settings(SESSION_COOKIE_AGE=3600):
+            first.save()
+        self.assertEqual(SessionStore(key)["cart"], "scarf")
+
+    async def test_an_asynchronous_logout_that_fails_keeps_the_key(self):
+        key = saved({"cart": "hat"}).session_key
+        session = SessionStore(key)
+        with override_settings(GOSSIP_SIDECAR_SESSIONS={"client": Client("/no/such/socket")}), self.assertRaises(SidecarError):
+            await session.aflush()
+        self.assertEqual((session.session_key, session.is_empty()), (key, False))
+
+
+def run(tests):
+    for test in unittest.defaultTestLoader.loadTestsFromTestCase(tests):
+        result = unittest.TestSuite([test]).run(unittest.TestResult())
+        check(result.wasSuccessful() and not result.skipped, test.id(), [*result.errors, *result.failures, *result.skipped])
+
+
+with suite("django-suite"), Stage(sys.argv[1]) as stage:
+    [sidecar] = stage.sidecars(1)
+    os.environ["GOSSIP_SIDECAR_URL"] = sidecar.url
+    management.call_command("migrate", verbosity=0)
+
+    run(DjangosTests)
+    run(AdaptersTests)

@@ -1,0 +1,42 @@
+// What express-session documents for any caller of a store. packages.py runs this where the package is installed.
+
+import assert from "node:assert/strict";
+import { EventEmitter } from "node:events";
+import { promisify } from "node:util";
+import { Client } from "gossip-sidecar";
+import { SessionStore } from "gossip-sidecar/express";
+
+const HOUR_MS = 3_600_000;
+
+const store = new SessionStore({ prefix: "contract/" });
+const [get, set, touch, destroy] = ["get", "set", "touch", "destroy"].map((name) => promisify(store[name].bind(store)));
+
+async function hoursOfData() {
+  const sidecar = new Client();
+  const [key] = [...(await sidecar.entries("contract/")).keys()].filter((it) => it.endsWith("/d"));
+  return Math.round((await sidecar.entriesOf([key])).get(key).ttl / HOUR_MS);
+}
+
+assert(store instanceof EventEmitter);
+assert.equal(await get("id"), null);
+
+await set("id", { cookie: { originalMaxAge: HOUR_MS }, user: "ann" });
+assert.equal((await get("id")).user, "ann", "set inserts");
+await set("id", { cookie: { originalMaxAge: HOUR_MS }, user: "bob" });
+assert.deepEqual([(await get("id")).user, await hoursOfData()], ["bob", 1], "and updates");
+
+await touch("id", { cookie: { originalMaxAge: 2 * HOUR_MS }, user: "eve" });
+assert.deepEqual([(await get("id")).user, await hoursOfData()], ["bob", 2], "touch changes only the expiry");
+
+const loaded = await get("id");
+await destroy("id");
+for (const late of [loaded, structuredClone(loaded)]) {
+  await set("id", Object.assign(late, { cart: "hat" }));
+  await touch("id", late);
+  assert.equal(await get("id"), null, "nothing brings a destroyed session back");
+}
+
+await destroy("id");
+const away = new SessionStore({ client: new Client("/no/such/socket") });
+await assert.rejects(promisify(away.get.bind(away))("id"), /no answer from the sidecar/);
+assert.throws(() => new SessionStore({ ttl: 60 }), /the option ttl/);
