@@ -8,12 +8,14 @@ import { SessionStore } from "gossip-sidecar/express";
 
 const HOUR_MS = 3_600_000;
 
-const store = new SessionStore({ prefix: "contract/" });
+// The map remembers a destroyed id, so each run needs keys of its own.
+const prefix = `contract/${process.pid}/`;
+const store = new SessionStore({ prefix });
 const [get, set, touch, destroy] = ["get", "set", "touch", "destroy"].map((name) => promisify(store[name].bind(store)));
 
 async function hoursOfData() {
   const sidecar = new Client();
-  const [key] = [...(await sidecar.entries("contract/")).keys()].filter((it) => it.endsWith("/d"));
+  const [key] = [...(await sidecar.entries(prefix)).keys()].filter((it) => it.endsWith("/d"));
   return Math.round((await sidecar.entriesOf([key])).get(key).ttl / HOUR_MS);
 }
 
