@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs ESLint on the JavaScript of clients/ and tests/sessions/, gofmt and go vet on their Go, and mypy on the Python package.
+# Runs ESLint on the JavaScript of clients/ and tests/sessions/, gofmt and go vet on their Go, and mypy on the Python that imports frameworks.
 # tests/sessions/packages.py compiles a program against Node's types.
 # Usage: tests/hygiene/lint-clients.sh    The last line is the verdict: "lint-clients: N passed, N failed".
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
@@ -20,7 +20,7 @@ cp -r --parents clients/go tests/sessions/{shops/gorilla,logins} "$project"
 check $? "go vet"
 
 mypy --strict --no-error-summary --cache-dir="$scratch/mypy" --python-executable target/tools/python-frameworks/bin/python \
-    clients/python/gossip_sidecar
+    clients/python/gossip_sidecar bench/django_requests.py
 check $? "mypy"
 
 verdict lint-clients

@@ -25,9 +25,9 @@ language_of() {
     esac
 }
 
-# lint-clients.sh checks the package as a whole.
+# lint-clients.sh checks those that import a framework.
 has_right_types() {
-    [[ $1 == tests/* || $1 == clients/* ]] || mypy --disallow-untyped-defs --follow-imports=silent --no-error-summary --cache-dir="$scratch/mypy" "$1"
+    [[ $1 == tests/* || $1 == clients/* || $1 == bench/django_* ]] || mypy --disallow-untyped-defs --follow-imports=silent --no-error-summary --cache-dir="$scratch/mypy" "$1"
 }
 
 while read -r file; do

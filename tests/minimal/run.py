@@ -11,12 +11,13 @@ import re
 import resource
 import sys
 
-import clients
 import discovery
 import keys
 import peers
 from harness.commands import run
 from harness.report import run_tests, suite, tests_in
+
+import clients
 
 
 def matching(module, pattern):

@@ -122,7 +122,7 @@ class Browser:
         """A request that must succeed. Returns the cart."""
         response = self.get(shop, target)
         assert response.status == 200, (target, response)
-        return response.body.decode()
+        return response.body.decode().strip()
 
 
 def log_in(shop, query=""):

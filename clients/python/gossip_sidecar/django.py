@@ -36,13 +36,13 @@ class _Serializer:
             data["_auth"] = [data.pop("_auth_user_id"), data.pop("_auth_user_hash")]
 
         # Whoever can write to the map could run code in an application that loads a pickle from it.
-        serialized = self._serializer.dumps(data)
+        serialized: bytes = self._serializer.dumps(data)
         if not serialized.startswith(b"{"):
             raise ImproperlyConfigured("gossip_sidecar.django needs a SESSION_SERIALIZER that writes JSON")
         return serialized.decode("latin-1")
 
     def loads(self, text: str, /) -> dict[str, Any]:
-        data = self._serializer.loads(text.encode("latin-1"))
+        data: dict[str, Any] = self._serializer.loads(text.encode("latin-1"))
         if "_auth" in data:
             data["_auth_user_id"], data["_auth_user_hash"] = data.pop("_auth")
             data["_auth_user_backend"] = _USUAL_BACKEND
@@ -86,7 +86,7 @@ class SessionStore(SessionBase):
         if self._last_stored is None:
             self._session_key = None
             return {}
-        return self._last_stored.data
+        return dict(self._last_stored.data)
 
     def create(self) -> None:
         self._take_new_key()

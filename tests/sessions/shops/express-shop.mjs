@@ -62,7 +62,8 @@ async function act(request) {
 }
 
 app.get("/:name", (request, response, next) => {
-  act(request).then((status) => response.status(status).send(request.session?.cart ?? ""), next);
+  // express-session holds the last byte back until it has saved, so there must be one.
+  act(request).then((status) => response.status(status).send(`${request.session?.cart ?? ""}\n`), next);
 });
 app.use((error, _request, response, next) => (response.headersSent ? next(error) : response.status(500).send(error.message)));
 app.listen(8000, process.env.IP);
