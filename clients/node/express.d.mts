@@ -3,7 +3,8 @@ import type { SessionOptions } from "./index.mjs";
 
 /** A store for express-session whose logouts stick. */
 export class SessionStore extends Store {
-  constructor(options?: SessionOptions);
+  /** `age` is how long an idle session lasts if its cookie has no expiry: a day by default. */
+  constructor(options?: SessionOptions & { age?: number });
 
   get(id: string, callback: (error: any, session?: SessionData | null) => void): void;
   set(id: string, session: SessionData, callback?: (error?: any) => void): void;

@@ -5,6 +5,7 @@
 import { createRequire } from "node:module";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
+import { checked } from "./client.mjs";
 import { DAY_MS, SessionEnded, SessionKeys, bear } from "./sessions.mjs";
 
 // npm installs a folder as a link, and Node would look for express-session only beside the link's target.
@@ -14,6 +15,7 @@ const { Store } = require(require.resolve("express-session", { paths }));
 
 export class SessionStore extends Store {
   #keys;
+  #ageWithoutExpiry;
   #makeSession;
 
   // By the object in which a request has it: the session as `SessionKeys` has loaded or created it.
@@ -29,7 +31,9 @@ export class SessionStore extends Store {
   /** express.d.mts describes the options. */
   constructor(options) {
     super();
-    this.#keys = new SessionKeys(options);
+    const { age = DAY_MS, ...others } = checked(options, ["age", "client", "prefix", "longest"]);
+    this.#keys = new SessionKeys(others);
+    this.#ageWithoutExpiry = age;
   }
 
   /** express-session sets this, and calls it to replace an id that `get` has not found. A logout needs the id that was replaced. */
@@ -43,6 +47,7 @@ export class SessionStore extends Store {
       this.#makeSession.call(this, request);
       this.#unwritten.set(request.sessionID, unknownId);
       this.#endedRequests.register(request, request.sessionID);
+      reportFailedLogouts(request);
     };
   }
 
@@ -53,6 +58,7 @@ export class SessionStore extends Store {
   createSession(request, data) {
     const object = super.createSession(request, data);
     if (this.#sessions.has(data)) this.#sessions.set(object, this.#sessions.get(data));
+    reportFailedLogouts(request);
     return object;
   }
 
@@ -86,7 +92,7 @@ export class SessionStore extends Store {
 
   async #set(id, object) {
     const data = dataOf(object);
-    const age = ageOf(object);
+    const age = this.#ageOf(object);
     const known = this.#sessions.get(object);
 
     // Until its cookie is sent, nobody can have logged a session out. So a remember-me after the login counts for the longest life.
@@ -109,7 +115,7 @@ export class SessionStore extends Store {
   }
 
   async #create(id, object) {
-    this.#sessions.set(object, await this.#keys.create(dataOf(object), ageOf(object), id));
+    this.#sessions.set(object, await this.#keys.create(dataOf(object), this.#ageOf(object), id));
     this.#created.add(object);
     this.#unwritten.delete(id);
   }
@@ -120,7 +126,7 @@ export class SessionStore extends Store {
     if (!session) return;
 
     session.data.cookie = dataOf(object).cookie;
-    await this.#keys.save(session, ageOf(object)).catch((error) => {
+    await this.#keys.save(session, this.#ageOf(object)).catch((error) => {
       if (!(error instanceof SessionEnded)) throw error;
     });
   }
@@ -141,6 +147,21 @@ export class SessionStore extends Store {
     request.sessionID = undefined;
     this.generate(request);
   }
+
+  #ageOf({ cookie }) {
+    return cookie?.originalMaxAge ?? (cookie?.expires ? new Date(cookie.expires) - Date.now() : this.#ageWithoutExpiry);
+  }
+}
+
+/** The usual `destroy(() => …)` cannot take an error, and would say goodbye after a failure. So Express's error handler gets it. */
+function reportFailedLogouts(request) {
+  const { destroy } = request.session;
+
+  function destroyOrReport(callback) {
+    const isDeaf = callback?.length === 0 && request.next;
+    return destroy.call(this, isDeaf ? (error) => (error ? request.next(error) : callback()) : callback);
+  }
+  Object.defineProperty(request.session, "destroy", { value: destroyOrReport, configurable: true, writable: true });
 }
 
 /** Leaves out what differs from one request to the next: the cookie's expiry, and the millisecond that its age loses at times. */
@@ -151,14 +172,12 @@ function dataOf(object) {
   return data;
 }
 
-/** A cookie without an expiry lasts until the browser closes, which a server cannot see. */
-function ageOf({ cookie }) {
-  const expires = cookie?.expires ? new Date(cookie.expires) - Date.now() : DAY_MS;
-  return cookie?.originalMaxAge ?? expires;
-}
-
 /** The callback runs outside the promise, so that what it throws is not taken for the store's failure. */
 function respond(callback, promise) {
-  const callBack = (...results) => process.nextTick(callback ?? (() => {}), ...results);
+  const callBack = (...results) => process.nextTick(callback ?? warn, ...results);
   promise.then((result) => callBack(null, result), callBack);
+}
+
+function warn(error) {
+  if (error) process.emitWarning(error);
 }

@@ -103,6 +103,18 @@ def a_logout_that_fails_keeps_the_cookie_and_can_be_repeated(stage):
     assert_refused([cookie], there, here)
 
 
+# With `saveUninitialized`, express-session gives a new cookie to each request whose session it does not find.
+@case(stores="^(?!Express)")
+def a_pod_that_lacks_a_session_leaves_its_cookie_alone(stage):
+    here, there = stage.two_shops()
+    with stage.network.cut():
+        browser = log_in(here)
+        assert_same(browser.get(there, "/me").status, 401)
+
+    stage.converge()
+    browser.do(there, "/me")
+
+
 @case
 def beside_a_dead_pod_only_a_logout_fails(stage):
     living, dead = stage.two_shops()

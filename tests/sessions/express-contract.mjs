@@ -10,7 +10,7 @@ const HOUR_MS = 3_600_000;
 
 // The map remembers a destroyed id, so each run needs keys of its own.
 const prefix = `contract/${process.pid}/`;
-const store = new SessionStore({ prefix });
+const store = new SessionStore({ prefix, age: 3 * HOUR_MS });
 const [get, set, touch, destroy] = ["get", "set", "touch", "destroy"].map((name) => promisify(store[name].bind(store)));
 
 async function hoursOfData() {
@@ -22,8 +22,8 @@ async function hoursOfData() {
 assert(store instanceof EventEmitter);
 assert.equal(await get("id"), null);
 
-await set("id", { cookie: { originalMaxAge: HOUR_MS }, user: "ann" });
-assert.equal((await get("id")).user, "ann", "set inserts");
+await set("id", { cookie: { originalMaxAge: null }, user: "ann" });
+assert.deepEqual([(await get("id")).user, await hoursOfData()], ["ann", 3], "set inserts");
 await set("id", { cookie: { originalMaxAge: HOUR_MS }, user: "bob" });
 assert.deepEqual([(await get("id")).user, await hoursOfData()], ["bob", 1], "and updates");
 

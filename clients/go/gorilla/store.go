@@ -13,12 +13,8 @@ import (
 	sidecar "gossip-sidecar/clients/go"
 )
 
-const (
-	// In seconds, as in the stores that come with gorilla/sessions.
-	defaultMaxAge = 30 * 24 * 3600
-	// A cookie without MaxAge lasts until the browser closes, which a server cannot see.
-	browserSessionAge = 24 * time.Hour
-)
+// In seconds, as in the stores that come with gorilla/sessions.
+const defaultMaxAge = 30 * 24 * 3600
 
 var errNotLoaded = errors.New(`the session has an ID but was not loaded: check the error of Get, and set the ID only to ""`)
 
@@ -26,6 +22,8 @@ var errNotLoaded = errors.New(`the session has an ID but was not loaded: check t
 type Store struct {
 	// Options are the defaults for each session's cookie.
 	Options *sessions.Options
+	// Age is how long an idle session lasts if its cookie has no MaxAge, since a server cannot see the browser close.
+	Age time.Duration
 	// Sessions has the client, the prefix and the longest life.
 	Sessions *sidecar.Sessions
 }
@@ -34,6 +32,7 @@ type Store struct {
 func NewStore(secret []byte, formerSecrets ...[]byte) *Store {
 	return &Store{
 		Options:  &sessions.Options{Path: "/", MaxAge: defaultMaxAge, HttpOnly: true, SameSite: http.SameSiteLaxMode},
+		Age:      24 * time.Hour,
 		Sessions: sidecar.NewSessions(secret, formerSecrets...),
 	}
 }
@@ -113,7 +112,7 @@ func (s *Store) create(r *http.Request, session *sessions.Session) error {
 		}
 	}
 
-	created, err := s.Sessions.Create(r.Context(), data, ageOf(session))
+	created, err := s.Sessions.Create(r.Context(), data, s.ageOf(session))
 	if err == nil {
 		session.ID, session.IsNew = created.ID, false
 	}
@@ -133,7 +132,7 @@ func (s *Store) save(r *http.Request, session *sessions.Session) error {
 	if loaded.Data, err = encode(session, s.Options.MaxAge); err != nil {
 		return err
 	}
-	return s.Sessions.Save(r.Context(), loaded, ageOf(session))
+	return s.Sessions.Save(r.Context(), loaded, s.ageOf(session))
 }
 
 func cookieID(r *http.Request, name string) string {
@@ -143,9 +142,9 @@ func cookieID(r *http.Request, name string) string {
 	return ""
 }
 
-func ageOf(session *sessions.Session) time.Duration {
+func (s *Store) ageOf(session *sessions.Session) time.Duration {
 	if session.Options.MaxAge == 0 {
-		return browserSessionAge
+		return s.Age
 	}
 	return time.Duration(session.Options.MaxAge) * time.Second
 }

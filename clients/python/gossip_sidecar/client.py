@@ -23,7 +23,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
-from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse
+from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse, RemoteDisconnected
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode, urlsplit
 from uuid import UUID
@@ -39,6 +39,8 @@ _CATCH_UP_S = 3
 # The sidecar closes idle connections after 75 s, and a write must not race that.
 _MAX_IDLE_S = 30
 _MAX_IDLE_CONNECTIONS = 64
+_MAX_HEADERS = 100
+_MAX_LINE_BYTES = 65_536
 
 _FORGOTTEN_DELETION = (
     "the map has no room to remember the deletion of an absent key, which can return from a backup or a node that is off"
@@ -573,7 +575,7 @@ class _Transport:
         authorization = f"Bearer {self.token}" if self.token else None
 
         connection.set_timeout((wait or 0) + self._timeout)
-        target = f"{self._base_path}{path}?{urlencode(parameters, doseq=True)}"
+        target = f"{self._base_path}{path}?{urlencode(parameters, doseq=True, safe='/', quote_via=quote)}"
         connection.request(method, target, body, _without_none({**(headers or {}), "Authorization": authorization}))
         return connection.getresponse()
 
@@ -585,9 +587,42 @@ class _Transport:
             raise SidecarError(None, f"no answer from the sidecar at {self.address}: {error}") from error
 
 
+class _QuickResponse(HTTPResponse):
+    """http.client reads the headers with its parser for e-mail, which takes a third of a request's processor time."""
+
+    def begin(self) -> None:
+        status_line = re.match(r"HTTP/1\.([01]) (\d{3})", self._next_line())
+        if not status_line:
+            raise HTTPException("the answer is not HTTP")
+        self.status = int(status_line[2])
+
+        self.headers = HTTPMessage()
+        while line := self._next_line():
+            if len(self.headers) == _MAX_HEADERS:
+                raise HTTPException("the answer has too many headers")
+            name, _, value = line.partition(":")
+            self.headers.set_raw(name, value.strip())
+
+        # With these, the base class reads the body.
+        self.chunked = self.headers.get("Transfer-Encoding", "").lower() == "chunked"
+        self.chunk_left = None
+        length = "0" if self.status == 204 else self.headers.get("Content-Length", "")
+        self.length = int(length) if length.isdecimal() and not self.chunked else None
+
+        ends_with_connection = self.length is None and not self.chunked
+        self.will_close = ends_with_connection or status_line[1] == "0" or "close" in self.headers.get("Connection", "").lower()
+
+    def _next_line(self) -> str:
+        line = self.fp.readline(_MAX_LINE_BYTES)
+        if not line.endswith(b"\n"):
+            raise RemoteDisconnected("the connection has ended, or a line is too long")
+        return line.decode("latin-1").rstrip()
+
+
 class _Connection(HTTPConnection):
     """Unlike urllib, http.client uses no proxy from the environment."""
 
+    response_class = _QuickResponse
     sock: Any = None
     idle_since = 0.0
 

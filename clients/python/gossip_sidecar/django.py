@@ -88,6 +88,14 @@ class SessionStore(SessionBase):
             return {}
         return dict(self._last_stored.data)
 
+    def is_empty(self) -> bool:
+        """The middleware deletes the cookie of an empty session. But another pod may have a session that this one lacks.
+
+        Where it would save instead, that would give each such cookie a new session.
+        """
+        keeps_cookie = self._cookie and not (self.modified or settings.SESSION_SAVE_EVERY_REQUEST)
+        return super().is_empty() and not keeps_cookie
+
     def create(self) -> None:
         self._take_new_key()
         self.save()

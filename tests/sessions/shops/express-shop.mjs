@@ -51,7 +51,8 @@ async function act(request) {
     await logIn(request);
     if (query.remember) request.session.cookie.maxAge = milliseconds(query.remember);
   } else if (params.name === "logout") {
-    await (usesPassport ? call(request, "logout") : call(request.session, "destroy"));
+    // Like many applications, this one looks for no error of `destroy`.
+    await (usesPassport ? call(request, "logout") : new Promise((resolve) => request.session.destroy(() => resolve())));
   } else if (!(request.user ?? request.session.user)) {
     return 401;
   } else if (params.name === "save") {
