@@ -14,6 +14,7 @@ import re
 import shlex
 import signal
 import socket
+import socketserver
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock
@@ -541,6 +542,27 @@ def a_copy_follows_through_a_proxy(stage):
     client.follow("")
     sidecar.put("a", b"1")
     client.hears({"a": b"1"})
+
+
+@scenario(over_socket=False)
+def a_proxy_may_frame_an_answer_in_any_way(stage):
+    def client_that_gets(answer):
+        class Handler(socketserver.StreamRequestHandler):
+            def handle(self):
+                while self.rfile.readline().strip():
+                    pass
+                self.wfile.write(answer)
+
+        url, _ = stage.serve(Handler)
+        return stage.client_at(url)
+
+    head = b'HTTP/1.1 200 OK\r\netag: "1"\r\n'
+    for rest in [b"transfer-encoding: chunked\r\n\r\n1\r\ny\r\n2\r\nes\r\n0\r\n\r\n", b"content-length:3\r\n\r\nyes", b"\r\nyes"]:
+        assert_same(client_that_gets(head + rest).call("entry", "ban"), {"hex": b"yes".hex(), "etag": '"1"'})
+
+    for broken in [b"SSH-2.0\r\n\r\n", head, head + b"Content-Length: 4\r\n\r\nyes", head + b"Transfer-Encoding: chunked\r\n\r\n3\r\nyes\r\n"]:
+        with fails(0):
+            client_that_gets(broken).call("get", "ban")
 
 
 @scenario(languages=WITH_SHELL, over_socket=False)
