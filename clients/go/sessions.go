@@ -54,8 +54,8 @@ type Session struct {
 	ID   string
 	Data json.RawMessage
 
-	// What the map had last. The ETag may be unknown.
-	stored    Entry
+	// What was loaded or saved last.
+	stored    string
 	expiresAt time.Time
 }
 
@@ -94,12 +94,14 @@ func (s *Sessions) Create(ctx context.Context, data json.RawMessage, age time.Du
 	}
 
 	// A pod that confirms the data also has the marker, since that is an earlier write of this pod.
-	if err := s.writeData(ctx, session, age, ""); err != nil {
+	if err := s.writeData(ctx, session.ID, string(data), age, ""); err != nil {
 		if StatusOf(err) != 0 {
 			_, _ = s.Client.Delete(ctx, marker, nil) // It would only take room.
 		}
 		return nil, err
 	}
+
+	session.stored, session.expiresAt = string(data), time.Now().Add(age)
 	return session, nil
 }
 
@@ -109,14 +111,11 @@ func (s *Sessions) Load(ctx context.Context, id string) (*Session, error) {
 		return nil, nil
 	}
 
-	markerKey, dataKey := s.keys(id)
-	found, err := s.Client.GetMany(ctx, []string{markerKey, dataKey})
-	marker, hasMarkerKey := found[markerKey]
-	data, hasData := found[dataKey]
-	if hasMarker := hasMarkerKey && marker.Value == ""; !hasMarker || !hasData {
+	data, err := s.dataEntry(ctx, id)
+	if data == nil {
 		return nil, err
 	}
-	return &Session{ID: id, Data: json.RawMessage(data.Value), stored: data, expiresAt: time.Now().Add(data.TTL)}, nil
+	return &Session{ID: id, Data: json.RawMessage(data.Value), stored: data.Value, expiresAt: time.Now().Add(data.TTL)}, nil
 }
 
 // Save writes the session's data, and renews its age. It fails with ErrSessionEnded if the session is gone.
@@ -125,24 +124,29 @@ func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration
 		return err
 	}
 
-	isUnchanged := session.stored.Value == string(session.Data)
-	if isUnchanged && (age-time.Until(session.expiresAt)).Abs() < atMost(age/10, renewalStep) {
+	var err error
+	switch {
+	case session.stored != string(session.Data):
+		err = s.writeData(ctx, session.ID, string(session.Data), age, "*")
+	case (age - time.Until(session.expiresAt)).Abs() < atMost(age/10, renewalStep):
 		return nil
+	default:
+		err = s.renew(ctx, session.ID, age)
 	}
-
-	// A mere renewal must not overwrite what another request has saved.
-	ifMatch := "*"
-	if isUnchanged && session.stored.ETag != "" {
-		ifMatch = session.stored.ETag
-	}
-	if err := bear(http.StatusPreconditionFailed, s.writeData(ctx, session, age, ifMatch)); err != nil {
+	if bear(http.StatusPreconditionFailed, err) != nil {
 		return err
 	}
 
 	// The write may have beaten the deletion of the data by a logout on another pod.
-	if present, err := s.Load(ctx, session.ID); present != nil || err != nil {
+	present, err := s.dataEntry(ctx, session.ID)
+	if err != nil {
 		return err
 	}
+	if present != nil {
+		session.stored, session.expiresAt = string(session.Data), time.Now().Add(age)
+		return nil
+	}
+
 	_, dataKey := s.keys(session.ID)
 	if _, err := s.Client.Delete(ctx, dataKey, &Options{IfMatch: "*"}); bear(http.StatusPreconditionFailed, err) != nil {
 		return err
@@ -186,18 +190,33 @@ func (s *Sessions) check(age time.Duration) error {
 	return nil
 }
 
-// writeData bears a 504: the write is kept, and a pod that is out of reach is no reason to fail the request.
-func (s *Sessions) writeData(ctx context.Context, session *Session, age time.Duration, ifMatch string) error {
-	_, dataKey := s.keys(session.ID)
-	options := &Options{TTL: atMost(age, longestTTL), IfMatch: ifMatch, Replicas: "ready", Wait: writeWait}
-	etag, err := s.Client.Put(ctx, dataKey, string(session.Data), options)
-	if err := bear(http.StatusGatewayTimeout, err); err != nil {
-		return explainFullMap(err)
+// dataEntry returns nil unless the session exists.
+func (s *Sessions) dataEntry(ctx context.Context, id string) (*Entry, error) {
+	markerKey, dataKey := s.keys(id)
+	found, err := s.Client.GetMany(ctx, []string{markerKey, dataKey})
+	marker, hasMarkerKey := found[markerKey]
+	data, hasData := found[dataKey]
+	if hasMarker := hasMarkerKey && marker.Value == ""; !hasMarker || !hasData {
+		return nil, err
 	}
+	return &data, nil
+}
 
-	session.stored = Entry{Value: string(session.Data), ETag: etag}
-	session.expiresAt = time.Now().Add(age)
-	return nil
+// renew keeps what another request has saved.
+func (s *Sessions) renew(ctx context.Context, id string, age time.Duration) error {
+	present, err := s.dataEntry(ctx, id)
+	if present == nil {
+		return err
+	}
+	return s.writeData(ctx, id, present.Value, age, present.ETag)
+}
+
+// writeData bears a 504: the write is kept, and a pod that is out of reach is no reason to fail the request.
+func (s *Sessions) writeData(ctx context.Context, id, text string, age time.Duration, ifMatch string) error {
+	_, dataKey := s.keys(id)
+	options := &Options{TTL: atMost(age, longestTTL), IfMatch: ifMatch, Replicas: "ready", Wait: writeWait}
+	_, err := s.Client.Put(ctx, dataKey, text, options)
+	return explainFullMap(bear(http.StatusGatewayTimeout, err))
 }
 
 // keys uses a hash, since the status page and the logs show keys.

@@ -6,7 +6,7 @@ import { createRequire } from "node:module";
 import { dirname } from "node:path";
 import { fileURLToPath } from "node:url";
 import { checked } from "./client.mjs";
-import { DAY_MS, SessionEnded, SessionKeys, bear } from "./sessions.mjs";
+import { DAY_MS, SessionEnded, SessionKeys, WRITE_WAIT_MS, bear } from "./sessions.mjs";
 
 // npm installs a folder as a link, and Node would look for express-session only beside the link's target.
 const require = createRequire(import.meta.url);
@@ -24,9 +24,9 @@ export class SessionStore extends Store {
   #created = new WeakSet();
   #saved = new WeakSet();
 
-  // The ids that requests have made but not stored, each with the id of the request's cookie if this pod does not know that one.
-  #unwritten = new Map();
-  #endedRequests = new FinalizationRegistry((id) => this.#unwritten.delete(id));
+  // For each id that a running request has made: whether it is stored, and the id of the request's cookie, which this pod lacks.
+  #newIds = new Map();
+  #endedRequests = new FinalizationRegistry((id) => this.#newIds.delete(id));
 
   /** express.d.mts describes the options. */
   constructor(options) {
@@ -45,7 +45,7 @@ export class SessionStore extends Store {
     return (request) => {
       const unknownId = request.sessionID;
       this.#makeSession.call(this, request);
-      this.#unwritten.set(request.sessionID, unknownId);
+      this.#newIds.set(request.sessionID, { isStored: false, unknownId });
       this.#endedRequests.register(request, request.sessionID);
       reportFailedLogouts(request);
     };
@@ -84,7 +84,7 @@ export class SessionStore extends Store {
     if (!session) return null;
 
     const { cookie } = session.data;
-    const expires = cookie?.originalMaxAge == null ? {} : { expires: new Date(Date.now() + cookie.originalMaxAge).toISOString() };
+    const expires = typeof cookie?.originalMaxAge === "number" ? { expires: new Date(Date.now() + cookie.originalMaxAge).toISOString() } : {};
     const object = { ...structuredClone(session.data), ...(cookie && { cookie: { ...cookie, ...expires } }) };
     this.#sessions.set(object, session);
     return object;
@@ -92,32 +92,43 @@ export class SessionStore extends Store {
 
   async #set(id, object) {
     const data = dataOf(object);
-    const age = this.#ageOf(object);
     const known = this.#sessions.get(object);
 
-    // Until its cookie is sent, nobody can have logged a session out. So a remember-me after the login counts for the longest life.
-    const isUnsent = this.#created.has(object) && object.req?.res?.headersSent === false;
-    const hasOtherAge = known?.data.cookie?.originalMaxAge !== data.cookie?.originalMaxAge;
-    if (isUnsent && hasOtherAge) return this.#create(id, object);
+    // Until its cookie is sent, nobody can have logged a session out.
+    const isUnsent = object.req?.res?.headersSent === false;
 
-    // With `saveUninitialized`, each probe and each junk cookie would otherwise take room.
-    if (this.#unwritten.has(id)) return Object.keys(data).some((name) => name !== "cookie") ? this.#create(id, object) : undefined;
-
-    const session = known?.id === id ? Object.assign(known, { data }) : { id, data };
-    try {
-      await this.#keys.save(session, age);
-    } catch (error) {
-      if (!(error instanceof SessionEnded)) throw error;
-
-      // A request that has outlived its session saves nothing. For other callers, `set` is documented to insert.
-      if (session !== known && !object.req && !(await this.#keys.wasLoggedOut(id))) await this.#create(id, object);
+    if (this.#newIds.get(id)?.isStored === false) {
+      // With `saveUninitialized`, each probe and each junk cookie would otherwise take room.
+      const hasData = Object.keys(data).some((name) => name !== "cookie");
+      if (hasData && (isUnsent || !(await this.#keys.wasLoggedOut(id)))) await this.#create(id, object);
+      return;
     }
+
+    // A remember-me after the login's first save counts for the longest life.
+    const hasOtherAge = known?.data.cookie?.originalMaxAge !== data.cookie?.originalMaxAge;
+    if (this.#created.has(object) && isUnsent && hasOtherAge) return this.#create(id, object);
+
+    const isThere = await this.#save(known?.id === id ? Object.assign(known, { data }) : { id, data }, object);
+
+    // A request that has outlived its session saves nothing. For other callers, `set` is documented to insert.
+    if (!isThere && !known && !object.req && !(await this.#keys.wasLoggedOut(id))) await this.#create(id, object);
   }
 
   async #create(id, object) {
     this.#sessions.set(object, await this.#keys.create(dataOf(object), this.#ageOf(object), id));
     this.#created.add(object);
-    this.#unwritten.delete(id);
+    if (this.#newIds.has(id)) this.#newIds.get(id).isStored = true;
+  }
+
+  /** Returns whether the session is still there. */
+  async #save(session, object) {
+    try {
+      await this.#keys.save(session, this.#ageOf(object));
+      return true;
+    } catch (error) {
+      if (error instanceof SessionEnded) return false;
+      throw error;
+    }
   }
 
   /** Keeps the stored data, apart from the cookie's attributes. */
@@ -126,30 +137,31 @@ export class SessionStore extends Store {
     if (!session) return;
 
     session.data.cookie = dataOf(object).cookie;
-    await this.#keys.save(session, this.#ageOf(object)).catch((error) => {
-      if (!(error instanceof SessionEnded)) throw error;
-    });
+    await this.#save(session, object);
   }
 
-  async #logOut(id) {
-    const cookieId = this.#unwritten.has(id) ? this.#unwritten.get(id) : id;
-    const isSigned = true;
-    if (cookieId) await this.#keys.logOut(cookieId, isSigned);
+  async #logOut(id, wait) {
+    const { isStored = true, unknownId } = this.#newIds.get(id) ?? {};
+    if (unknownId) await this.#keys.logOut(unknownId, { isSigned: true, wait });
+    if (isStored) await this.#keys.logOut(id, { isSigned: true, wait });
   }
 
   /** After a failure, the inherited method replaces the cookie all the same, and a repeated logout would do nothing. */
   async #regenerate(request) {
-    // Passport, like the manual of express-session, saves first in a logout, and not in a login. Only a login may go unconfirmed.
-    const isLogout = this.#saved.has(request.session);
-    const ending = this.#logOut(request.sessionID);
-    await (isLogout ? ending : ending.catch(bear(504)));
+    const id = request.session?.id ?? request.sessionID;
 
+    // express-session sets no cookie for a request without an id.
     request.sessionID = undefined;
+
+    // Passport, like the manual of express-session, saves first in a logout, and not in a login. Only a login may go unconfirmed.
+    if (this.#saved.has(request.session)) await this.#logOut(id);
+    else await this.#logOut(id, WRITE_WAIT_MS).catch(bear(504));
     this.generate(request);
   }
 
   #ageOf({ cookie }) {
-    return cookie?.originalMaxAge ?? (cookie?.expires ? new Date(cookie.expires) - Date.now() : this.#ageWithoutExpiry);
+    if (typeof cookie?.originalMaxAge === "number") return cookie.originalMaxAge;
+    return cookie?.expires ? new Date(cookie.expires) - Date.now() : this.#ageWithoutExpiry;
   }
 }
 

@@ -11,7 +11,7 @@ import { Client, HAS_TOMBSTONE, SidecarError, checked } from "./client.mjs";
 export const DAY_MS = 86_400_000;
 const LONGEST_TTL_MS = 366 * DAY_MS;
 // Beside a dead pod, each login and save takes this long.
-const WRITE_WAIT_MS = 1000;
+export const WRITE_WAIT_MS = 1000;
 // Unchanged data is written again only once its expiry would move by this much, or by a tenth of its age.
 const RENEWAL_STEP_MS = 60_000;
 
@@ -32,7 +32,7 @@ export class SessionKeys {
   #client;
   #prefix;
   #longest;
-  // For each session, what the map had last: its text, its expiry on the monotonic clock, and its ETag if that is known.
+  // For each session, what was loaded or saved last: its text, and its expiry on the monotonic clock.
   #stored = new WeakMap();
 
   constructor(options) {
@@ -58,11 +58,13 @@ export class SessionKeys {
 
     // A pod that confirms the data also has the marker, since that is an earlier write of this pod.
     try {
-      await this.#writeData(session, text, age);
+      await this.#writeData(newId, text, age);
     } catch (error) {
       if (error.status) await this.#client.delete(marker);
       throw error;
     }
+
+    this.#stored.set(session, { text, expiresAt: performance.now() + age });
     return session;
   }
 
@@ -72,30 +74,40 @@ export class SessionKeys {
 
     const text = entry.text;
     const session = { id, data: JSON.parse(text) };
-    this.#stored.set(session, { text, expiresAt: performance.now() + entry.ttl, etag: entry.etag });
+    this.#stored.set(session, { text, expiresAt: performance.now() + entry.ttl });
     return session;
   }
 
   async save(session, age) {
-    if (checkedAge(age) <= 0) return void (await this.retire(session.id));
+    if (checkedAge(age) <= 0) {
+      await this.retire(session.id);
+      return;
+    }
 
-    const text = JSON.stringify(session.data);
+    const wanted = { text: JSON.stringify(session.data), expiresAt: performance.now() + age };
     const stored = this.#stored.get(session);
-    const unchanged = stored?.text === text ? stored : null;
-    if (unchanged && Math.abs(performance.now() + age - unchanged.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) return;
-
-    // A mere renewal must not overwrite what another request has saved.
-    await this.#writeData(session, text, age, unchanged?.etag ?? "*").catch(bear(412));
+    if (stored?.text !== wanted.text) {
+      await this.#writeData(session.id, wanted.text, age, "*").catch(bear(412));
+    } else if (Math.abs(wanted.expiresAt - stored.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) {
+      return;
+    } else {
+      // A mere renewal keeps what another request has saved.
+      const present = await this.#dataEntry(session.id);
+      if (present) await this.#writeData(session.id, present.text, age, present.etag).catch(bear(412));
+    }
 
     // The write may have beaten the deletion of the data by a logout on another pod.
-    if (await this.#dataEntry(session.id)) return;
+    if (await this.#dataEntry(session.id)) {
+      this.#stored.set(session, wanted);
+      return;
+    }
     const [, dataKey] = this.#keys(session.id);
     await this.#client.delete(dataKey, { ifMatch: "*" }).catch(bear(412));
     throw new SessionEnded();
   }
 
   /** `isSigned` says that the id is one of ours, and so may cost room even if this pod does not know it. */
-  async logOut(id, isSigned) {
+  async logOut(id, { isSigned, wait }) {
     const [marker, dataKey] = this.#keys(id);
     if (!(await this.#client.entry(marker))) {
       if (!isSigned) return;
@@ -103,7 +115,7 @@ export class SessionKeys {
       // A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
       await this.#client.put(marker, "ended", { ttl: LONGEST_TTL_MS }).catch(bear(507));
     }
-    await this.#client.deleteMany([marker, dataKey], { replicas: "ready" });
+    await this.#client.deleteMany([marker, dataKey], { replicas: "ready", wait });
   }
 
   async retire(id) {
@@ -122,11 +134,10 @@ export class SessionKeys {
   }
 
   /** After a 504 the write is kept, and a pod that is out of reach is no reason to fail the request. */
-  async #writeData(session, text, age, ifMatch) {
-    const [, dataKey] = this.#keys(session.id);
+  async #writeData(id, text, age, ifMatch) {
+    const [, dataKey] = this.#keys(id);
     const options = { ttl: Math.min(age, LONGEST_TTL_MS), ifMatch, replicas: "ready", wait: WRITE_WAIT_MS };
-    const etag = await this.#client.put(dataKey, text, options).catch(bear(504)).catch(explainFullMap);
-    this.#stored.set(session, { text, expiresAt: performance.now() + age, etag });
+    await this.#client.put(dataKey, text, options).catch(bear(504)).catch(explainFullMap);
   }
 
   /** With a hash, since the status page and the logs show keys. */
@@ -160,7 +171,7 @@ export class Sessions {
   }
 
   async logOut(id) {
-    if (id && typeof id === "string") await this.#keys.logOut(id, this.#isSigned(id));
+    if (id && typeof id === "string") await this.#keys.logOut(id, { isSigned: this.#isSigned(id) });
   }
 
   retire(id) {

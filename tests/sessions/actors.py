@@ -73,9 +73,10 @@ class Network:
 class Shop:
     """An application beside its sidecar. Each page answers with the cart, or with 500 and the error.
 
+    /about                  does not use the session
     /visit                  puts a hat into the cart
     /login?remember=SECS    logs in under a new id, and keeps the cart
-    /logout?farewell        logs out in the framework's usual way; Flask then leaves a message
+    /logout?farewell&token  logs out in the framework's usual way; Flask then leaves a message, and Express first stores a token
     /me                     401 unless the user is logged in
     /save?cart=…&gate=KEY   the same; between loading and saving the session, it waits for that key
 

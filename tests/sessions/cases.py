@@ -5,7 +5,9 @@ Usage: tests/sessions/cases.py BINARY [PATTERN]    Needs `.ci/install python-fra
 PATTERN picks runs by their names. The last line is the verdict: "session-cases: N passed, N failed".
 """
 
+import contextlib
 import functools
+import http.client
 import json
 import random
 import re
@@ -17,9 +19,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from actors import Browser, Shop, ShopStage, assert_refused, log_in
-from harness import ROOT
+from actors import SHOP_PORT, Browser, Shop, ShopStage, assert_refused, log_in
+from harness import HANG_LIMIT_SECS, ROOT
 from harness.report import assert_same, check, counting_errors, suite
+from harness.sidecar import request
 from harness.wait import until, until_same
 from stores import MAKERS
 
@@ -41,8 +44,8 @@ def case(function=None, *, stores=""):
     return function
 
 
-def log_out_at_last(browser, shop):
-    until("the logout succeeds", lambda: browser.get(shop, "/logout").status == 200)
+def log_out_at_last(browser, shop, query=""):
+    until("the logout succeeds", lambda: browser.get(shop, f"/logout?{query}").status == 200)
 
 
 def ttls_of(shop):
@@ -65,7 +68,7 @@ def a_logout_holds_where_a_busy_pod_lacks_the_session(stage):
         cookie = browser.cookie
         assert_same((lone.accepts(cookie), ready.accepts(cookie)), (True, False))
 
-        log_out_at_last(browser, ready)
+        log_out_at_last(browser, ready, "token")
         assert lone.accepts(cookie), "the partition leaks"
 
     stage.converge()
@@ -199,7 +202,7 @@ def a_save_that_beats_the_deletion_of_the_data_leaves_nothing_behind(stage):
 
     assert_refused({tab.cookie} - {None}, here, there)
     stage.converge()
-    assert_same((here.entries(), there.entries()), ({}, {}))
+    assert_same([data_key in shop.entries() for shop in [here, there]], [False, False])
 
 
 @case
@@ -249,14 +252,17 @@ def a_full_map_fails_a_login_with_the_cure_and_no_logout(stage):
 @case
 def junk_cookies_take_no_room_and_are_never_adopted(stage):
     shop = stage.one_shop()
+    sliding = Shop(stage, shop.sidecar, AGE=str(HOUR))
     real = log_in(shop).cookie
     stats = ["keys", "tombstones", "storeBytes"]
     before = [shop.sidecar.stat(name) for name in stats]
 
     junk = ["".join(random.sample(real, len(real))) for _ in range(20)] + ["x", "a" * 40, "%00", "../flags/x&k=y", "é" * 40, "z" * 3000]
     for cookie in [None, *junk]:
-        assert not shop.accepts(cookie)
-        Browser(cookie).do(shop, "/logout")
+        for either in [shop, sliding]:
+            assert not either.accepts(cookie)
+            Browser(cookie).do(either, "/about")
+            Browser(cookie).do(either, "/logout")
     assert_same([shop.sidecar.stat(name) for name in stats], before)
 
     Browser(real).do(shop, "/logout")
@@ -297,7 +303,8 @@ def all_stores_have_one_layout(stage):
     # Flask-Login and Express may add to a new session in its second request.
     browser.do(shop, "/me")
     version = shop.entries()[data_key]["version"]
-    browser.do(shop, "/me")
+    for _ in range(10):
+        browser.do(shop, "/me")
     assert_same(shop.entries()[data_key]["version"], version)
 
     browser.do(shop, "/save?cart=scarf")
@@ -326,6 +333,40 @@ def only_the_applications_own_secrets_open_a_session(stage):
     browser.do(rotated, "/me")
     browser.do(rotated, "/logout")
     assert_refused([cookie], old, rotated)
+
+
+@case(stores="gorilla")
+def an_id_opens_only_the_session_of_its_own_name(stage):
+    shop = stage.one_shop()
+    cookie = log_in(shop).cookie
+    statuses = [request((shop.ip, SHOP_PORT), "GET", f"/me?as={it}", headers={"Cookie": f"{it}={cookie}"}).status for it in ["sid", "admin"]]
+    assert_same(statuses, [200, 401])
+
+
+@case(stores="gorilla")
+def data_that_cannot_be_decoded_does_not_lock_a_browser_out(stage):
+    shop = stage.one_shop()
+    browser = log_in(shop)
+    [_, data_key] = sorted(shop.entries())
+    shop.sidecar.put(data_key, '{"name":"sid","typed":"AAAA"}', "ttl=1h")
+
+    assert_same(browser.get(shop, "/me").status, 500)
+    browser.do(shop, "/login?heedless=yes")
+    browser.do(shop, "/me")
+
+
+@case(stores="Express")
+def a_cookie_that_was_sent_before_the_first_save_can_be_logged_out(stage):
+    shop = stage.one_shop()
+    with contextlib.closing(http.client.HTTPConnection(shop.ip, SHOP_PORT, HANG_LIMIT_SECS)) as connection:
+        connection.request("GET", "/stream")
+        response = connection.getresponse()
+        cookie = re.match("sid=([^;]+)", response.headers["Set-Cookie"])[1]
+
+        Browser(cookie).do(shop, "/logout")
+        shop.sidecar.put("gate", "open")
+        response.read()
+    assert_refused([cookie], shop)
 
 
 @case(stores="Django")

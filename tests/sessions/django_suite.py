@@ -30,6 +30,7 @@ django.setup()
 
 from django.contrib.auth.models import User
 from django.contrib.sessions.backends.base import CreateError
+from django.contrib.sessions.exceptions import SessionInterrupted
 from django.core import management
 from django.core.exceptions import ImproperlyConfigured
 from django.test import Client as Browser
@@ -92,6 +93,15 @@ class AdaptersTests(TestCase):
         with override_settings(SESSION_COOKIE_AGE=3600):
             first.save()
         self.assertEqual(SessionStore(key)["cart"], "scarf")
+
+        [data_key] = [name for name, entry in Client().entries("sessions/").items() if b"scarf" in entry.value]
+        self.assertLessEqual(Client().entries_of([data_key])[data_key].ttl, 3600)
+
+    def test_a_new_key_carries_no_user_past_a_logout(self):
+        session = saved({"_auth_user_id": "1"})
+        SessionStore(session.session_key).flush()
+        with self.assertRaises(SessionInterrupted):
+            session.cycle_key()
 
     async def test_an_asynchronous_logout_that_fails_keeps_the_key(self):
         key = saved({"cart": "hat"}).session_key

@@ -129,6 +129,14 @@ def test_a_late_save_leaves_nothing_behind(workshop):
         same(f"{name}: a save that finds the marker gone removes its data", (outcome, workshop.sidecar.get("/keys")), ("ended", b""))
 
 
+def test_a_stored_session_opens(workshop):
+    """As 0.12.0 has stored it. An upgrade of a package must log nobody out."""
+    cookie, marker = "0123456789abcdef0123456789abcdefadc3b7de", "sessions/cLcxjPTFiFrgIBtTqVkvda"
+    workshop.sidecar.put(marker, "", "ttl=1h")
+    workshop.sidecar.put(f"{marker}/d", '{"user":"ann"}', "ttl=1h")
+    same("all packages open a stored session", {workshop.call(name, "user", cookie) for name in workshop.programs}, {"ann"})
+
+
 def test_the_released_files(workshop):
     [wheel], [packed] = (list(workshop.released.glob(pattern)) for pattern in ["*.whl", "*.tgz"])
     licence = (ROOT / "LICENSE").read_bytes()

@@ -6,6 +6,7 @@ package gorilla
 import (
 	"errors"
 	"net/http"
+	"reflect"
 	"time"
 
 	"github.com/gorilla/sessions"
@@ -37,7 +38,7 @@ func NewStore(secret []byte, formerSecrets ...[]byte) *Store {
 	}
 }
 
-// Get returns the request's session, which it loads only once. An error means an outage, and not that nobody is logged in.
+// Get returns the request's session, which it loads only once. An error does not mean that nobody is logged in.
 func (s *Store) Get(r *http.Request, name string) (*sessions.Session, error) {
 	return sessions.GetRegistry(r).Get(s, name)
 }
@@ -50,17 +51,25 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 
 	id := cookieID(r, name)
 	loaded, err := s.Sessions.Load(r.Context(), id)
-	if loaded == nil && err == nil {
+	if err != nil {
+		session.ID = id // This keeps Save from replacing the cookie.
+		return session, err
+	}
+	if loaded == nil {
 		return session, nil
 	}
 
-	// After a failure this keeps Save from replacing the cookie.
-	session.ID = id
-	if err == nil {
-		err = decode(loaded.Data, session)
+	// As in gorilla's own stores, data that cannot be decoded is an error, and the next Save starts anew.
+	data, err := decode(loaded.Data)
+	if err != nil || data.name != name {
+		return session, err
 	}
-	session.IsNew = err != nil
-	return session, err
+
+	session.ID, session.IsNew, session.Values = id, false, data.values
+	if data.maxAge != nil {
+		session.Options.MaxAge = *data.maxAge
+	}
+	return session, nil
 }
 
 // Save stores the session or logs it out, and only then sets its cookie. A new session is stored once it has values. Save fails with
@@ -102,7 +111,7 @@ func (s *Store) logOut(r *http.Request, session *sessions.Session) error {
 }
 
 func (s *Store) create(r *http.Request, session *sessions.Session) error {
-	data, err := encode(session, s.Options.MaxAge)
+	data, err := encode(s.contentOf(session))
 	if err != nil {
 		return err
 	}
@@ -129,10 +138,22 @@ func (s *Store) save(r *http.Request, session *sessions.Session) error {
 		return sidecar.ErrSessionEnded
 	}
 
-	if loaded.Data, err = encode(session, s.Options.MaxAge); err != nil {
-		return err
+	// gob writes a map in a random order, so the bytes would not show that nothing has changed.
+	wanted := s.contentOf(session)
+	if stored, err := decode(loaded.Data); err != nil || !reflect.DeepEqual(stored, wanted) {
+		if loaded.Data, err = encode(wanted); err != nil {
+			return err
+		}
 	}
 	return s.Sessions.Save(r.Context(), loaded, s.ageOf(session))
+}
+
+func (s *Store) contentOf(session *sessions.Session) content {
+	data := content{name: session.Name(), values: session.Values}
+	if session.Options.MaxAge != s.Options.MaxAge {
+		data.maxAge = &session.Options.MaxAge
+	}
+	return data
 }
 
 func cookieID(r *http.Request, name string) string {

@@ -6,30 +6,33 @@ import (
 	"encoding/json"
 	"fmt"
 	"unicode/utf8"
-
-	"github.com/gorilla/sessions"
 )
 
-// document is a session's data as JSON.
+// content is what is stored of a session.
+type content struct {
+	// With it, a client cannot pass the id of one session off as that of another.
+	name   string
+	values map[any]any
+	// maxAge is there if the session has one of its own, as for a remember-me, so that a later save keeps it.
+	maxAge *int
+}
+
+// document is the content as JSON.
 type document struct {
+	Name string `json:"name"`
 	// Text has the values that are strings, under keys that are strings.
 	Text map[string]string `json:"text,omitempty"`
 	// Typed has all others in gob, as in gorilla's own stores. From JSON, an int would come back as a float64.
-	Typed []byte `json:"typed,omitempty"`
-	// MaxAge is there if the session has one of its own, as for a remember-me, so that a later save keeps it.
-	MaxAge *int `json:"maxAge,omitempty"`
+	Typed  []byte `json:"typed,omitempty"`
+	MaxAge *int   `json:"maxAge,omitempty"`
 }
 
-func encode(session *sessions.Session, usualMaxAge int) ([]byte, error) {
-	data := document{Text: map[string]string{}}
-	if session.Options.MaxAge != usualMaxAge {
-		data.MaxAge = &session.Options.MaxAge
-	}
-
+func encode(data content) ([]byte, error) {
+	encoded := document{Name: data.name, Text: map[string]string{}, MaxAge: data.maxAge}
 	typed := map[any]any{}
-	for key, value := range session.Values {
+	for key, value := range data.values {
 		if isText(key) && isText(value) {
-			data.Text[key.(string)] = value.(string)
+			encoded.Text[key.(string)] = value.(string)
 		} else {
 			typed[key] = value
 		}
@@ -40,29 +43,27 @@ func encode(session *sessions.Session, usualMaxAge int) ([]byte, error) {
 		if err := gob.NewEncoder(&buffer).Encode(typed); err != nil {
 			return nil, fmt.Errorf("cannot encode the session's values; does a type lack gob.Register? %w", err)
 		}
-		data.Typed = buffer.Bytes()
+		encoded.Typed = buffer.Bytes()
 	}
-	return json.Marshal(data)
+	return json.Marshal(encoded)
 }
 
-func decode(text []byte, session *sessions.Session) error {
-	var data document
-	if err := json.Unmarshal(text, &data); err != nil {
-		return err
+func decode(text []byte) (content, error) {
+	var encoded document
+	if err := json.Unmarshal(text, &encoded); err != nil {
+		return content{}, err
 	}
 
-	if data.Typed != nil {
-		if err := gob.NewDecoder(bytes.NewReader(data.Typed)).Decode(&session.Values); err != nil {
-			return fmt.Errorf("cannot decode the session's values: %w", err)
+	values := map[any]any{}
+	if encoded.Typed != nil {
+		if err := gob.NewDecoder(bytes.NewReader(encoded.Typed)).Decode(&values); err != nil {
+			return content{}, fmt.Errorf("cannot decode the session's values: %w", err)
 		}
 	}
-	for key, value := range data.Text {
-		session.Values[key] = value
+	for key, value := range encoded.Text {
+		values[key] = value
 	}
-	if data.MaxAge != nil {
-		session.Options.MaxAge = *data.MaxAge
-	}
-	return nil
+	return content{name: encoded.Name, values: values, maxAge: encoded.MaxAge}, nil
 }
 
 func isText(value any) bool {

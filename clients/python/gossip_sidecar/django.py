@@ -12,6 +12,7 @@ from typing import Any
 from asgiref.sync import sync_to_async
 from django.conf import settings
 from django.contrib.sessions.backends.base import CreateError, SessionBase, UpdateError
+from django.contrib.sessions.exceptions import SessionInterrupted
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.dispatch import receiver
@@ -33,7 +34,7 @@ class _Serializer:
         data = dict(data)
         if data.get("_auth_user_backend") == _USUAL_BACKEND and data.keys() >= {"_auth_user_id", "_auth_user_hash"}:
             del data["_auth_user_backend"]
-            data["_auth"] = [data.pop("_auth_user_id"), data.pop("_auth_user_hash")]
+            data["_auth_user"] = [data.pop("_auth_user_id"), data.pop("_auth_user_hash")]
 
         # Whoever can write to the map could run code in an application that loads a pickle from it.
         serialized: bytes = self._serializer.dumps(data)
@@ -43,8 +44,8 @@ class _Serializer:
 
     def loads(self, text: str, /) -> dict[str, Any]:
         data: dict[str, Any] = self._serializer.loads(text.encode("latin-1"))
-        if "_auth" in data:
-            data["_auth_user_id"], data["_auth_user_hash"] = data.pop("_auth")
+        if "_auth_user" in data:
+            data["_auth_user_id"], data["_auth_user_hash"] = data.pop("_auth_user")
             data["_auth_user_backend"] = _USUAL_BACKEND
         return data
 
@@ -89,12 +90,12 @@ class SessionStore(SessionBase):
         return dict(self._last_stored.data)
 
     def is_empty(self) -> bool:
-        """The middleware deletes the cookie of an empty session. But another pod may have a session that this one lacks.
-
-        Where it would save instead, that would give each such cookie a new session.
-        """
-        keeps_cookie = self._cookie and not (self.modified or settings.SESSION_SAVE_EVERY_REQUEST)
-        return super().is_empty() and not keeps_cookie
+        """The middleware deletes the cookie of an empty session, and may save any other."""
+        if settings.SESSION_SAVE_EVERY_REQUEST:
+            self.keys()  # Drops a key that has no session. Otherwise each junk cookie would get one.
+        elif self._cookie and not self.modified:
+            return False  # Another pod may have a session that this one lacks.
+        return super().is_empty()
 
     def create(self) -> None:
         self._take_new_key()
@@ -102,9 +103,11 @@ class SessionStore(SessionBase):
 
     def cycle_key(self) -> None:
         """Leaves the writing to `save`. So a login waits only once, and a `set_expiry` after it counts for the longest life."""
-        self.keys()  # Loads the data while the old key has it.
+        has_user = "_auth_user_id" in self  # This loads the data while the old key has it.
         if self.session_key and self._state is _State.USUAL:
-            _sessions().retire(self.session_key)
+            was_there = _sessions().retire(self.session_key)
+            if has_user and not was_there:
+                raise SessionInterrupted("another request has logged this session out")
         self._take_new_key()
 
     def _take_new_key(self) -> None:

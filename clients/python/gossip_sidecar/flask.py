@@ -52,14 +52,22 @@ class _Session(SecureCookieSession):
         return super().pop(key, *default)
 
     def change(self) -> _Change:
-        if user := self._user():
-            return _Change.LOGIN if self._was_cleared or user != self.first_user else _Change.DATA
+        user = self._user()
+        if self._was_cleared:
+            return _Change.LOGIN if user else _Change.LOGOUT
+        if self.first_user.keys() - user.keys():
+            return _Change.LOGOUT
+        if user:
+            return _Change.DATA if user == self.first_user else _Change.LOGIN
 
         was_emptied = self._had_own_keys and not self._has_own_keys()
-        return _Change.LOGOUT if self.first_user or self.is_logout_wanted or self._was_cleared or was_emptied else _Change.DATA
+        return _Change.LOGOUT if self.is_logout_wanted or was_emptied else _Change.DATA
+
+    def has_data(self) -> bool:
+        """Many applications make each visitor's session permanent, and Flask-Login then marks it as not fresh."""
+        return bool(self.keys() - {"_permanent", "_fresh"})
 
     def _user(self) -> dict[str, Any]:
-        # Unlike `self.get`, this does not count as an access, for which Flask adds `Vary: Cookie`.
         return {key: value for key, value in self.items() if key in self._user_keys and value not in (None, "") and value is not False}
 
     def _has_own_keys(self) -> bool:
@@ -96,7 +104,7 @@ class SessionInterface(flask.sessions.SessionInterface):
             response.vary.add("Cookie")
 
         change = session.change()
-        if change is _Change.DATA and not (self.should_set_cookie(app, session) and (session or session.loaded)):
+        if change is _Change.DATA and not (self.should_set_cookie(app, session) and (session.has_data() or session.loaded)):
             return
 
         try:
@@ -107,7 +115,7 @@ class SessionInterface(flask.sessions.SessionInterface):
 
     def _store(self, session: _Session, change: _Change, age: float) -> str | None:
         """Returns the id that the session has now, or None if it is empty."""
-        if session.loaded and session and change is _Change.DATA:
+        if session.loaded and session.has_data() and change is _Change.DATA:
             session.loaded.data = dict(session)
             self._sessions.save(session.loaded, age)
             return session.loaded.id
@@ -119,7 +127,7 @@ class SessionInterface(flask.sessions.SessionInterface):
             raise SessionEnded
 
         try:
-            return self._sessions.create(dict(session), age).id if session else None
+            return self._sessions.create(dict(session), age).id if session.has_data() else None
         except SidecarError as error:
             # The logout has succeeded, even if a full map has no room for its farewell message.
             if change is _Change.LOGOUT and error.status == 507:

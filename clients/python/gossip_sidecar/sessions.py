@@ -61,8 +61,6 @@ class _Stored(NamedTuple):
     text: str
     # On the monotonic clock.
     expires_at: float
-    # None if the sidecar has not told it.
-    etag: str | None
 
 
 @dataclass
@@ -111,11 +109,13 @@ class Sessions:
 
         # A pod that confirms the data also has the marker, since that is an earlier write of this pod.
         try:
-            self._write_data(session, text, age)
+            self._write_data(session.id, text, age)
         except SidecarError as error:
             if error.status:
                 self._client.delete(marker)
             raise
+
+        session._stored = _Stored(text, time.monotonic() + age)
         return session
 
     def load(self, session_id: str | None) -> Session | None:
@@ -127,7 +127,7 @@ class Sessions:
         if entry is None:
             return None
 
-        stored = _Stored(entry.text, time.monotonic() + (entry.ttl or 0), entry.etag)
+        stored = _Stored(entry.text, time.monotonic() + (entry.ttl or 0))
         return Session(session_id, self._serializer.loads(stored.text), stored)
 
     def save(self, session: Session, age: float) -> None:
@@ -136,14 +136,16 @@ class Sessions:
             self.retire(session.id)
             return
 
-        text = self._serializer.dumps(session.data)
-        unchanged = session._stored if session._stored and session._stored.text == text else None
-        if unchanged and abs(time.monotonic() + age - unchanged.expires_at) < min(_RENEWAL_STEP_S, age / 10):
-            return
-
-        # A mere renewal must not overwrite what another request has saved.
+        wanted = _Stored(self._serializer.dumps(session.data), time.monotonic() + age)
+        stored = session._stored
         with _bearing(412):
-            self._write_data(session, text, age, if_match=(unchanged and unchanged.etag) or "*")
+            if not stored or stored.text != wanted.text:
+                self._write_data(session.id, wanted.text, age, if_match="*")
+            elif abs(wanted.expires_at - stored.expires_at) < min(_RENEWAL_STEP_S, age / 10):
+                return
+            elif present := self._data_entry(session.id):
+                # A mere renewal keeps what another request has saved.
+                self._write_data(session.id, present.text, age, if_match=present.etag)
 
         # The write may have beaten the deletion of the data by a logout on another pod.
         if self._data_entry(session.id) is None:
@@ -151,6 +153,7 @@ class Sessions:
             with _bearing(412):
                 self._client.delete(data_key, if_match="*")
             raise SessionEnded
+        session._stored = wanted
 
     def log_out(self, session_id: str | None) -> None:
         """Returns once no ready pod accepts the id, also if this pod does not know it. If it raises, keep the cookie, and repeat it."""
@@ -177,13 +180,11 @@ class Sessions:
         has_marker = marker in found and not found[marker].value
         return found.get(data_key) if has_marker else None
 
-    def _write_data(self, session: Session, text: str, age: float, if_match: str | None = None) -> None:
+    def _write_data(self, session_id: str, text: str, age: float, if_match: str | None = None) -> None:
         """After a 504 the write is kept, and a pod that is out of reach is no reason to fail the request."""
-        _, data_key = self._keys(session.id)
-        etag = None
+        _, data_key = self._keys(session_id)
         with _explaining_full_map(), _bearing(504):
-            etag = self._client.put(data_key, text, ttl=min(age, _LONGEST_TTL), if_match=if_match, replicas="ready", wait=_WRITE_WAIT_S)
-        session._stored = _Stored(text, time.monotonic() + age, etag)
+            self._client.put(data_key, text, ttl=min(age, _LONGEST_TTL), if_match=if_match, replicas="ready", wait=_WRITE_WAIT_S)
 
     def _keys(self, session_id: str) -> tuple[str, str]:
         """With a hash, since the status page and the logs show keys."""

@@ -31,6 +31,8 @@ auth.signals.user_logged_in.disconnect(dispatch_uid="update_last_login")
 
 
 def page(request, name):
+    if name == "about":
+        return HttpResponse()
     if name == "visit":
         request.session["cart"] = "hat"
     elif name == "login":

@@ -45,12 +45,17 @@ async function logIn(request) {
 /** Returns the status. */
 async function act(request) {
   const { params, query } = request;
+  if (params.name === "about") return 200;
   if (params.name === "visit") {
     request.session.cart = "hat";
   } else if (params.name === "login") {
     await logIn(request);
     if (query.remember) request.session.cookie.maxAge = milliseconds(query.remember);
+    else if (!process.env.AGE) request.session.cookie.expires = false;
   } else if (params.name === "logout") {
+    // As a middleware against forged requests would.
+    if ("token" in query) request.session.token = "token";
+
     // Like many applications, this one looks for no error of `destroy`.
     await (usesPassport ? call(request, "logout") : new Promise((resolve) => request.session.destroy(() => resolve())));
   } else if (!(request.user ?? request.session.user)) {
@@ -62,6 +67,12 @@ async function act(request) {
   return 200;
 }
 
+app.get("/stream", async (request, response) => {
+  request.session.user = "ann";
+  response.write("logged in\n");
+  await new Client().get("gate", { wait: 60_000 });
+  response.end();
+});
 app.get("/:name", (request, response, next) => {
   // express-session holds the last byte back until it has saved, so there must be one.
   act(request).then((status) => response.status(status).send(`${request.session?.cart ?? ""}\n`), next);

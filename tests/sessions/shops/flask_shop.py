@@ -14,6 +14,7 @@ app.config.update(SECRET_KEY=SECRET, SECRET_KEY_FALLBACKS=FORMER_SECRETS, SESSIO
 app.session_interface = SessionInterface(longest=LONGEST)
 if AGE:
     app.permanent_session_lifetime = AGE
+    app.before_request(lambda: setattr(session, "permanent", True))
 
 
 class Ann(flask_login.UserMixin):
@@ -28,24 +29,28 @@ def log_in():
     if STYLE == "flask-login":
         flask_login.login_user(Ann())
     else:
-        session["username"] = "ann"
+        session["logged_in"] = True
 
-    if AGE or "remember" in request.args:
+    # Only `clear` removes this.
+    session["username"] = "ann"
+    if "remember" in request.args:
         session.permanent = True
 
 
 def log_out():
-    {"clear": session.clear, "pop": lambda: session.pop("username", None), "flask-login": flask_login.logout_user}[STYLE]()
+    {"clear": session.clear, "pop": lambda: session.pop("logged_in", None), "flask-login": flask_login.logout_user}[STYLE]()
     if "farewell" in request.args:
         flash("Goodbye")
 
 
 def is_logged_in():
-    return flask_login.current_user.is_authenticated if STYLE == "flask-login" else "username" in session
+    return flask_login.current_user.is_authenticated if STYLE == "flask-login" else "logged_in" in session
 
 
 @app.get("/<name>")
 def page(name):
+    if name == "about":
+        return ""
     if name == "visit":
         session["cart"] = "hat"
     elif name == "login":

@@ -35,19 +35,27 @@ func main() {
 }
 
 func page(w http.ResponseWriter, r *http.Request) error {
-	session, err := store.Get(r, "sid")
-	if err != nil {
+	name := "sid"
+	if r.FormValue("as") != "" {
+		name = r.FormValue("as")
+	}
+	session, err := store.Get(r, name)
+	if err != nil && r.FormValue("heedless") == "" {
 		return err
 	}
 
 	// A number, which must keep its type.
 	_, isLoggedIn := session.Values["user"].(int64)
 	switch {
+	case r.URL.Path == "/about":
 	case r.URL.Path == "/visit":
 		session.Values["cart"] = "hat"
 	case r.URL.Path == "/login":
 		session.ID = ""
 		session.Values["user"] = int64(7)
+		for number := 0; number < 10; number++ {
+			session.Values[number] = true
+		}
 		if age := number(r.FormValue("remember")); age > 0 {
 			session.Options.MaxAge = age
 		}

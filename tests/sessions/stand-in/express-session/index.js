@@ -6,12 +6,16 @@ const { EventEmitter } = require("node:events");
 
 class Cookie {
   constructor(originalMaxAge = null) {
-    this.maxAge = originalMaxAge;
+    this.originalMaxAge = originalMaxAge;
   }
 
   set maxAge(ms) {
     this.originalMaxAge = ms;
-    this.expires = ms === null ? null : new Date(Date.now() + ms);
+  }
+
+  /** `false` asks for a cookie that ends with the browser. */
+  set expires(date) {
+    this.originalMaxAge = date && date - Date.now();
   }
 }
 
@@ -23,6 +27,10 @@ class Session {
     this.#request = request;
     this.#id = request.sessionID;
     Object.assign(this, data);
+  }
+
+  get id() {
+    return this.#id;
   }
 
   get req() {
@@ -63,17 +71,24 @@ function idOf(request, { name, secret }) {
 function finishWithResponse(request, response, options, cookieId) {
   const first = { id: request.sessionID, content: contentOf(request.session) };
   const end = response.end.bind(response);
+  const write = response.write.bind(response);
+  const setCookie = () => response.setHeader("Set-Cookie", `${options.name}=${sign(request.sessionID, [options.secret].flat()[0])}`);
+
+  response.write = (...values) => {
+    if (!response.headersSent) setCookie();
+    return write(...values);
+  };
 
   response.end = (...values) => {
     const { session, sessionID: id } = request;
-    if (!session) return end(...values);
+    if (!session || !id) return end(...values);
 
     const isModified = id !== first.id || contentOf(session) !== first.content;
     const isNew = id !== cookieId;
     const wantsSave = isModified || (isNew ? options.saveUninitialized : options.resave);
     if (isNew && !wantsSave) return end(...values);
 
-    if (isNew || options.rolling) response.setHeader("Set-Cookie", `${options.name}=${sign(id, [options.secret].flat()[0])}`);
+    if ((isNew || options.rolling) && !response.headersSent) setCookie();
     options.store[wantsSave ? "set" : "touch"](id, session, (error) => {
       if (error) console.error(error);
       end(...values);
