@@ -83,9 +83,10 @@ export class SessionStore extends Store {
     const session = await this.#keys.load(id);
     if (!session) return null;
 
-    const { cookie } = session.data;
-    const expires = typeof cookie?.originalMaxAge === "number" ? { expires: new Date(Date.now() + cookie.originalMaxAge).toISOString() } : {};
-    const object = { ...structuredClone(session.data), ...(cookie && { cookie: { ...cookie, ...expires } }) };
+    const object = structuredClone(session.data);
+    const { cookie } = object;
+    if (typeof cookie?.originalMaxAge === "number") cookie.expires = new Date(Date.now() + cookie.originalMaxAge).toISOString();
+
     this.#sessions.set(object, session);
     return object;
   }
@@ -115,9 +116,11 @@ export class SessionStore extends Store {
   }
 
   async #create(id, object) {
+    // This comes first, since the cookie may return for a logout while the login still waits for other pods.
+    if (this.#newIds.has(id)) this.#newIds.get(id).isStored = true;
+
     this.#sessions.set(object, await this.#keys.create(dataOf(object), this.#ageOf(object), id));
     this.#created.add(object);
-    if (this.#newIds.has(id)) this.#newIds.get(id).isStored = true;
   }
 
   /** Returns whether the session is still there. */

@@ -1,4 +1,4 @@
-"""What only the Python client can meet: processes that fork, among them the real gunicorn and uWSGI, and callbacks that a thread cannot serve.
+"""What only the Python client can meet: forks, also those of the real gunicorn and uWSGI, and callbacks that a thread cannot serve.
 
 Usage: tests/clients/forks.py BINARY    Needs gunicorn and uwsgi_python3. The last line is the verdict: "client-forks: N passed, N failed".
 """

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs ESLint on the JavaScript of clients/ and tests/sessions/, gofmt and go vet on their Go, and mypy on the Python that imports frameworks.
-# tests/sessions/packages.py compiles a program against Node's types.
+# Runs ESLint on the JavaScript of clients/ and tests/sessions/, gofmt and go vet on their Go, and mypy on the Python that imports
+# frameworks. tests/sessions/packages.py compiles a program against Node's types.
 # Usage: tests/hygiene/lint-clients.sh    The last line is the verdict: "lint-clients: N passed, N failed".
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 # shellcheck source=tests/scripts/lib/checks.sh

@@ -27,7 +27,8 @@ language_of() {
 
 # lint-clients.sh checks those that import a framework.
 has_right_types() {
-    [[ $1 == tests/* || $1 == clients/* || $1 == bench/django_* ]] || mypy --disallow-untyped-defs --follow-imports=silent --no-error-summary --cache-dir="$scratch/mypy" "$1"
+    [[ $1 == tests/* || $1 == clients/* || $1 == bench/django_* ]] ||
+        mypy --disallow-untyped-defs --follow-imports=silent --no-error-summary --cache-dir="$scratch/mypy" "$1"
 }
 
 while read -r file; do

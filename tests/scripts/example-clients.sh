@@ -14,7 +14,8 @@ snippet() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/ { /^\`\`\`/d; p }" "$clients/READM
 # check_snippet LANGUAGE COMMAND...
 check_snippet() {
     fetch -X DELETE -o /dev/null "${url[1]}/map/flags/new-shop"
-    same "$(GOSSIP_SIDECAR_URL=${url[1]} timeout "$hang_limit" "${@:2}" 2>&1)" $'changed: flags/new-shop\non' "$1: the lines of the README work"
+    same "$(GOSSIP_SIDECAR_URL=${url[1]} timeout "$hang_limit" "${@:2}" 2>&1)" $'changed: flags/new-shop\non' \
+        "$1: the lines of the README work"
 }
 
 prepare_python() {

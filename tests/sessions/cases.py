@@ -339,8 +339,8 @@ def only_the_applications_own_secrets_open_a_session(stage):
 def an_id_opens_only_the_session_of_its_own_name(stage):
     shop = stage.one_shop()
     cookie = log_in(shop).cookie
-    statuses = [request((shop.ip, SHOP_PORT), "GET", f"/me?as={it}", headers={"Cookie": f"{it}={cookie}"}).status for it in ["sid", "admin"]]
-    assert_same(statuses, [200, 401])
+    for name, status in [("sid", 200), ("admin", 401)]:
+        assert_same(request((shop.ip, SHOP_PORT), "GET", f"/me?as={name}", headers={"Cookie": f"{name}={cookie}"}).status, status)
 
 
 @case(stores="gorilla")

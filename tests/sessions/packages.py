@@ -41,7 +41,8 @@ class Workshop(Stage):
         dev = self.spawn([binary, "dev", "--client-port", "0"], env={"LOG_LEVEL": "off"}, stdout=subprocess.PIPE, text=True)
         url = dev.stdout.readline().strip()
         self.sidecar = Endpoint(*url.removeprefix("http://").rsplit(":", 1))
-        self.variables = os.environ | {"GOSSIP_SIDECAR_URL": url, "npm_config_cache": str(self.folder / "npm"), "npm_config_offline": "true"}
+        for_npm = {"npm_config_cache": str(self.folder / "npm"), "npm_config_offline": "true"}
+        self.variables = os.environ | for_npm | {"GOSSIP_SIDECAR_URL": url}
 
         self.released = self.folder / "released"
         run(ROOT / ".ci/packages", self.released)

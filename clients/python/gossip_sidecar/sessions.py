@@ -222,4 +222,5 @@ def _explaining_full_map() -> Iterator[None]:
     except SidecarError as error:
         if error.status != 507:
             raise
-        raise SidecarError(507, f"there is no room for this session, so let sessions end sooner or enlarge the map: {error.reason}") from None
+        advice = "there is no room for this session, so let sessions end sooner or enlarge the map"
+        raise SidecarError(507, f"{advice}: {error.reason}") from None

@@ -611,7 +611,8 @@ def check_sessions(group, cookies, when, last_log_out):
     valid = USERS[USERS.index(last_log_out) + 1 :]
     for node in group.rack.nodes:
         found = [recipe(group, node, "user_of", cookies[user]) for user in USERS]
-        group.check(found == [it if it in valid else "None" for it in USERS], f"{when}: {node.name} has exactly the sessions {valid}", found)
+        expected = [it if it in valid else "None" for it in USERS]
+        group.check(found == expected, f"{when}: {node.name} has exactly the sessions {valid}", found)
 
 
 @case("site-log-ins", dns_cache=True, nodes=2, alone=True)

@@ -357,7 +357,8 @@ def several_keys_are_written_read_and_deleted_at_once(stage):
     assert 3500_000 < int(peer.request("GET", "/map?k=a/b").headers["Ttl"].removesuffix("ms")) <= 3600_000
 
     sidecar.put("text", "Zoë")
-    assert_same([client.call("get_many", keys=keys) for keys in [["text"], ["text", "absent"], ["absent"], []]], [{"text": "Zoë"}] * 2 + [{}] * 2)
+    found = [client.call("get_many", keys=keys) for keys in [["text"], ["text", "absent"], ["absent"], []]]
+    assert_same(found, [{"text": "Zoë"}, {"text": "Zoë"}, {}, {}])
 
     assert_same(client.call("delete_prefix", "a/", replicas="all", wait=60), 3)
     assert_same([client.call("delete_many", keys=keys) for keys in [["text"], ["text"], []]], [1, 0, 0])
@@ -560,7 +561,8 @@ def a_proxy_may_frame_an_answer_in_any_way(stage):
     for rest in [b"transfer-encoding: chunked\r\n\r\n1\r\ny\r\n2\r\nes\r\n0\r\n\r\n", b"content-length:3\r\n\r\nyes", b"\r\nyes"]:
         assert_same(client_that_gets(head + rest).call("entry", "ban"), {"hex": b"yes".hex(), "etag": '"1"'})
 
-    for broken in [b"SSH-2.0\r\n\r\n", head, head + b"Content-Length: 4\r\n\r\nyes", head + b"Transfer-Encoding: chunked\r\n\r\n3\r\nyes\r\n"]:
+    cut_short = [b"", b"Content-Length: 4\r\n\r\nyes", b"Transfer-Encoding: chunked\r\n\r\n3\r\nyes\r\n"]
+    for broken in [b"SSH-2.0\r\n\r\n", *(head + rest for rest in cut_short)]:
         with fails(0):
             client_that_gets(broken).call("get", "ban")
 
