@@ -13,10 +13,10 @@ const WRITER: usize = 0;
 /// More than an exchange carries in its first turn.
 const SMALL_KEYS: usize = 40;
 /// Too long for a push, so that later writes overtake it.
-const LARGE_VALUE: [u8; 100_000] = [b'x'; 100_000];
+const LARGE_BYTES: usize = 100_000;
 
 fn write_without_waiting(simulator: &mut Simulator) {
-    simulator.put(WRITER, "large", &LARGE_VALUE);
+    simulator.put(WRITER, "large", &vec![b'x'; LARGE_BYTES]);
     simulator.delete(WRITER, "deleted");
     for number in 0..SMALL_KEYS {
         simulator.put_for(WRITER, &format!("small {number}"), b"", Some(60_000));
