@@ -24,7 +24,8 @@ mutation "a ready pod that is out of reach is not waited for" gossip/membership/
 mutation "a pod that reaches nobody confirms a write alone" gossip/membership/confirmations.rs \
     'if reaches_peer ||' 'if reaches_peer || true ||' scenarios::serving_pods
 mutation "a confirmation does not cover the earlier writes" gossip/membership/confirmations.rs \
-    'SyncPoint { call: 0, revision }' 'SyncPoint { call: 0, revision: revision.min(1) }' scenarios::earlier_writes
+    'sync_point: SyncPoint { call: 0, revision }, needs_peer: false' \
+    'sync_point: SyncPoint { call: 0, revision: revision.min(1) }, needs_peer: false' scenarios::earlier_writes
 mutation "a new pod is no member" gossip/membership/members.rs 'if is_new_pod {' 'if false {' scenarios::joining
 
 # A DELETE first fetches the key from the replicas.
