@@ -9,7 +9,7 @@
 # HTTP is on 8081, 8082 and 8083, on this machine only. Develop against one of them, or let your own container share a sidecar's
 # network as the containers of a pod do (network_mode: service:sidecar-1); then the map is at http://localhost/map.
 x-sidecar: &sidecar
-  image: ${IMAGE:-gossip-sidecar:0.12.0}
+  image: ${IMAGE:-gossip-sidecar:0.13.0}
   environment:
     # In a pod HTTP stays on loopback. Here the published ports have to reach it.
     CLIENT_BIND: 0.0.0.0
@@ -41,7 +41,7 @@ services:
     depends_on: [sidecar-1]
     ports: ["127.0.0.1:8083:80"]
   client:
-    image: ${IMAGE:-gossip-sidecar:0.12.0}
+    image: ${IMAGE:-gossip-sidecar:0.13.0}
     command: [watch, greeting]
     # Like the containers of a pod: it finds the sidecar at localhost.
     network_mode: service:sidecar-2

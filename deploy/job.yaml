@@ -29,7 +29,7 @@ spec:
         # You can run your own program here instead; it finds the map at http://localhost:4747/map. With replicas=1, the Job
         # succeeds only after a pod of the group has received the write.
         - name: publish
-          image: registry.example.com/gossip-sidecar:0.12.0
+          image: registry.example.com/gossip-sidecar:0.13.0
           args: [put, flags/new-shop, "on", --replicas, "1", --wait, 30s, --server, "localhost:4747"]
           securityContext: &restricted
             runAsNonRoot: true
@@ -42,7 +42,7 @@ spec:
               type: RuntimeDefault
       initContainers:
         - name: gossip-sidecar
-          image: registry.example.com/gossip-sidecar:0.12.0
+          image: registry.example.com/gossip-sidecar:0.13.0
           restartPolicy: Always
           # Do not set MY_POD_IP: a sidecar that knows its own address expects DNS to list that address.
           env:

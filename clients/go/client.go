@@ -25,7 +25,7 @@ import (
 )
 
 // Version is that of the sidecar with which this package was released.
-const Version = "0.12.0"
+const Version = "0.13.0"
 
 // DefaultAddress is where an application finds the sidecar of its pod.
 const DefaultAddress = "http://localhost:4747"

@@ -51,7 +51,7 @@ spec:
                   spec:
                     initContainers:
                       - name: gossip-sidecar
-                        image: registry.example.com/gossip-sidecar:0.12.0
+                        image: registry.example.com/gossip-sidecar:0.13.0
                         restartPolicy: Always
                         ports: [{name: health, containerPort: 46748}]
                         env:

@@ -15,4 +15,4 @@ transformers: [../check-rollouts]
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar
-    newTag: 0.12.0
+    newTag: 0.13.0

@@ -11,4 +11,4 @@ components:
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar
-    newTag: 0.12.0
+    newTag: 0.13.0

@@ -17,7 +17,7 @@ transformers: [../../check-rollouts]
 images:
   - name: gossip-sidecar
     newName: registry.example.com/gossip-sidecar
-    newTag: 0.12.0
+    newTag: 0.13.0
 patches:
   - patch: |
       apiVersion: apps/v1

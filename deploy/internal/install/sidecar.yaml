@@ -21,7 +21,7 @@ patch: |-
         initContainers:
           # A native sidecar: with restartPolicy Always it starts before the application, runs beside it and stops after it.
           - name: gossip-sidecar
-            image: gossip-sidecar:0.12.0
+            image: gossip-sidecar:0.13.0
             imagePullPolicy: IfNotPresent
             restartPolicy: Always
             # Keeps the probes' port open if your overlay sets METRICS_BIND to another address.
