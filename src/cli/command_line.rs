@@ -205,16 +205,6 @@ impl CommandLine {
                 "--output takes the name of a file, not of a format, and export always writes \
                  JSON lines: give a name such as map.ndjson"
             }
-            "restore" if has("all") && has("prefix") => "--all cannot be used with --prefix",
-            "restore" if has("all") && !has("overwrite") => "--all needs --overwrite",
-            "restore"
-                if has("overwrite")
-                    && !has("all")
-                    && self.option("prefix").is_none_or(str::is_empty) =>
-            {
-                "--overwrite undoes every change since the backup: limit it with --prefix PREFIX, \
-                 or confirm with --all"
-            }
             "check" if has("server") && has("service") => "--server cannot be used with --service",
             "get" | "del" | "watch" if has("prefix") && has("encoded") => {
                 "--encoded applies to keys, not to --prefix"

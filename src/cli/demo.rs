@@ -4,7 +4,7 @@
 
 use super::client;
 use super::command_line::Flags;
-use super::export_line::{Destination, export_line};
+use super::shell_line::{Destination, export_line};
 use crate::sys::listeners::ANY_PORT;
 use crate::sys::signals::Signals;
 use crate::text::encoding::format_key_count;

@@ -6,8 +6,8 @@
 use super::command_line::CommandLine;
 use super::dev_container::{DEV_HOST, DEV_PORT, dev_host};
 use super::error::{CommandResult, usage};
-use super::export_line::{AUTO_PORT, Destination, export_line};
 use super::output::print;
+use super::shell_line::{AUTO_PORT, Destination, export_line};
 use crate::config::{Config, parse_dns_name};
 use crate::sys::health_socket::reachable;
 use crate::sys::listeners::ANY_PORT;

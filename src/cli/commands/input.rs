@@ -31,17 +31,17 @@ pub fn note_if_terminal(alternative: &str) {
 }
 
 /// Stays at the end of its input. A terminal reports each Ctrl-D only once, and then waits again.
-pub struct UntilEnd {
-    unfinished: Option<File>,
+pub struct UntilEnd<'a> {
+    unfinished: Option<&'a File>,
 }
 
-impl UntilEnd {
-    pub fn new(input: File) -> Self {
+impl<'a> UntilEnd<'a> {
+    pub fn new(input: &'a File) -> Self {
         Self { unfinished: Some(input) }
     }
 }
 
-impl Read for UntilEnd {
+impl Read for UntilEnd<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(input) = &mut self.unfinished else { return Ok(0) };
 

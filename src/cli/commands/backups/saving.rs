@@ -3,7 +3,7 @@
 use super::folder::{Folder, Tally, unwritable};
 use super::name::{BackupName, Marker};
 use crate::cli::commands::atomic_file::AtomicFile;
-use crate::cli::commands::exporting::{Defaults, Export};
+use crate::cli::commands::export::{Defaults, Export};
 use crate::cli::error::CommandResult;
 use crate::cli::output::print;
 use crate::core::store::Lineage;

@@ -1,13 +1,14 @@
-//! Imports JSON: splits the input into documents, finds the records in each document, and writes
-//! the records to the sidecar.
+//! Reads JSON: splits the input into documents, finds the records in each document, and passes the
+//! records on.
 //!
 //! A document is a JSON value at the top level of the input. A record is a key with its value.
 
 use super::item::{BATCH_BYTES, Item};
+use super::options::Purpose;
 use super::requests::too_long;
-use super::shapes::{self, Extracted, InputFormat, OBJECT_ADVICE, RECORD, Record};
+use super::shapes::{self, Extracted, OBJECT_ADVICE, RECORD, Record};
 use super::splitter::{JsonPiece, LineCounter, NextPiece, Splitter, invalid_line};
-use super::writer::{BatchWriter, Purpose};
+use super::writer::BatchWriter;
 use crate::api::MAX_TTL_MS;
 use crate::cli::commands::input::unreadable;
 use crate::cli::error::CommandResult;
@@ -16,11 +17,7 @@ use crate::sys::text::as_utf8;
 use std::io::{BufReader, Read};
 use std::time::Duration;
 
-pub fn import(
-    input: &mut dyn Read,
-    format: InputFormat,
-    writer: &mut BatchWriter<'_>,
-) -> CommandResult {
+pub fn read(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResult {
     let mut text = as_utf8(input, BATCH_BYTES).map_err(unreadable)?;
     let mut splitter =
         Splitter::new(BufReader::with_capacity(BATCH_BYTES, &mut text), writer.client());
@@ -31,13 +28,14 @@ pub fn import(
         }
 
         let next = splitter.next();
-        let is_cut_backup = writer.purpose == Purpose::Restore && writer.report.open_exports > 0;
+        let is_cut_backup =
+            writer.options.purpose == Purpose::Restore && writer.report.open_exports > 0;
         if next.is_err() && is_cut_backup && splitter.has_ended_within_line()? {
             return Ok(());
         }
 
         match next? {
-            NextPiece::Found(piece) => import_piece(&piece, format, &mut splitter, writer)?,
+            NextPiece::Found(piece) => read_piece(&piece, &mut splitter, writer)?,
             NextPiece::TooLong { line_number, max_value_bytes } => {
                 writer
                     .report
@@ -48,9 +46,8 @@ pub fn import(
     }
 }
 
-fn import_piece(
+fn read_piece(
     piece: &JsonPiece,
-    format: InputFormat,
     splitter: &mut Splitter<'_>,
     writer: &mut BatchWriter<'_>,
 ) -> CommandResult {
@@ -61,6 +58,7 @@ fn import_piece(
         writer.report.warn_once(line_number, warning);
     }
 
+    let format = writer.options.format;
     let mut line_counter = LineCounter::new(piece);
     for document in piece.documents() {
         // An object of keys and values has to be the whole input. Several such objects are more
@@ -74,7 +72,7 @@ fn import_piece(
                 );
                 return Err(invalid_line(line_counter.line_of(document), &mistake));
             }
-            if writer.purpose == Purpose::Restore {
+            if writer.options.purpose == Purpose::Restore {
                 let mistake = format!(
                     "is not {RECORD}, as a backup has it, and may be a server's error: look at the \
                      file; {OBJECT_ADVICE}"
@@ -104,7 +102,7 @@ fn add_record(record: Record, line_number: usize, writer: &mut BatchWriter<'_>) 
     let Some(key) = writer.key_in_map(&record.key, line_number)? else { return Ok(()) };
 
     if record.is_typed_as_string
-        && let Some(warning) = writer.flag_check.warning_for_string(&key, &record.value)
+        && let Some(warning) = writer.options.flag_check.warning_for_string(&key, &record.value)
     {
         writer.report.note(line_number, &warning);
     }

@@ -1,11 +1,11 @@
 //! `backup FOLDER`: saves the map, and then removes the backups that are no longer needed.
 
-use super::folder::Folder;
-use super::name::BackupName;
-use super::saving::{Saving, name_held_backups, save, say};
-use super::site::name_site;
+use super::backups::folder::Folder;
+use super::backups::name::BackupName;
+use super::backups::saving::{Saving, name_held_backups, save, say};
+use super::backups::site::name_site;
 use crate::cli::client::ApiClient;
-use crate::cli::commands::exporting::Export;
+use crate::cli::commands::export::Export;
 use crate::cli::error::{CommandError, CommandResult, failed, usage};
 use crate::cli::output::note;
 use crate::core::store::Lineage;
@@ -26,7 +26,7 @@ struct Run<'a> {
     keep: Option<NonZeroUsize>,
 }
 
-pub fn back_up(client: &ApiClient<'_>, path: &Path) -> CommandResult {
+pub fn run(client: &ApiClient<'_>, path: &Path) -> CommandResult {
     let line = client.command_line();
     let keep = parse_keep(line.option_or_variable("keep").as_deref().unwrap_or(DEFAULT_KEEP));
 

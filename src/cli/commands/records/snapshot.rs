@@ -1,4 +1,4 @@
-//! Importing a snapshot file, as a sidecar with `SNAPSHOT_FILE` writes it.
+//! Reads a snapshot file, as a sidecar with `SNAPSHOT_FILE` writes it.
 //!
 //! The file is a sequence of records. If a key has several records, the last one wins.
 
@@ -13,15 +13,11 @@ use std::io::{self, Read};
 
 type VisitRecord<'a> = &'a mut dyn FnMut(&Entry) -> CommandResult;
 
-pub fn import(
-    input: &mut dyn Read,
-    bad_journal: BadJournal,
-    writer: &mut BatchWriter<'_>,
-) -> CommandResult {
+pub fn read(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResult {
     writer.begin_snapshot();
 
     let mut record_number = 0;
-    visit_records(input, bad_journal, &mut |entry| {
+    visit_records(input, writer.options.bad_journal, &mut |entry| {
         record_number += 1;
         add_record(entry, record_number, writer)
     })

@@ -1,10 +1,10 @@
 //! Turns a sidecar's keys into the lines of an export, and finds out whether those are all. The
 //! commands `export` and `backup` decide where the lines go.
 
-use super::export_marks::{MarkingWriter, WriteLine};
-use super::map_state::{ExpiryClock, LACKS_KEYS, MapState};
-use super::scan::{Reader, scan};
+use super::marks::{MarkingWriter, WriteLine};
 use crate::cli::client::{ApiClient, ClientResponse};
+use crate::cli::commands::map_state::{ExpiryClock, LACKS_KEYS, MapState};
+use crate::cli::commands::scan::{Reader, scan};
 use crate::cli::error::{CommandError, CommandResult, failed};
 use crate::core::store::Timestamp;
 use std::cell::Cell;

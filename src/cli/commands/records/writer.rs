@@ -1,14 +1,12 @@
 //! Takes the keys that a reader finds, sorts out those that nobody wants, and passes the others on
 //! in batches.
 
-use super::added_prefix::AddedPrefix;
 use super::item::{Batch, Item};
+use super::options::{Purpose, ReadOptions};
 use super::report::Report;
 use crate::api::MAX_TTL_MS;
 use crate::cli::client::ApiClient;
-use crate::cli::command_line::CommandLine;
 use crate::cli::commands::map_state::{ExpiryClock, MapState};
-use crate::cli::commands::write::FlagCheck;
 use crate::cli::error::CommandResult;
 use crate::core::store::Timestamp;
 use std::time::Duration;
@@ -16,7 +14,7 @@ use std::time::Duration;
 /// Where the keys go.
 pub trait Destination {
     /// Takes items whose keys are distinct.
-    fn take(&mut self, items: &[Item], report: &mut Report) -> CommandResult;
+    fn take(&mut self, items: Vec<Item>, report: &mut Report) -> CommandResult;
 
     /// The input is a snapshot, in which a later record replaces an earlier one.
     fn begin_snapshot(&mut self) {}
@@ -34,53 +32,26 @@ pub trait Destination {
     fn skip(&mut self, _key: &str) {}
 }
 
-/// What the input is taken for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
-    /// Any keys that the user wants written.
-    Import,
-    /// A backup, of which every line may be the last copy.
-    Restore,
-}
-
 pub struct BatchWriter<'a> {
-    pub report: Report,
-    pub purpose: Purpose,
+    pub options: &'a ReadOptions<'a>,
+    pub report: &'a mut Report,
     destination: &'a mut dyn Destination,
     /// `None` in a dry run without a sidecar.
     client: Option<&'a ApiClient<'a>>,
     /// Asked only once a key needs it.
     map_state: Option<MapState>,
-    /// The `--ttl`: no key lives longer.
-    max_ttl: Option<Duration>,
-    /// Other keys are passed over: the `--prefix`.
-    selected_prefix: &'a str,
-    /// The `--add-prefix`.
-    added_prefix: AddedPrefix<'a>,
-    pub flag_check: FlagCheck,
     /// The items not yet passed on, sorted by key.
     batch: Batch,
 }
 
 impl<'a> BatchWriter<'a> {
     pub fn new(
-        line: &'a CommandLine,
-        purpose: Purpose,
+        options: &'a ReadOptions<'a>,
         client: Option<&'a ApiClient<'a>>,
         destination: &'a mut dyn Destination,
-    ) -> CommandResult<Self> {
-        Ok(Self {
-            report: Report::default(),
-            purpose,
-            destination,
-            client,
-            map_state: None,
-            max_ttl: line.duration("ttl")?,
-            selected_prefix: line.option("prefix").unwrap_or_default(),
-            added_prefix: AddedPrefix(line.option("add-prefix").unwrap_or_default()),
-            flag_check: FlagCheck::new(line),
-            batch: Batch::default(),
-        })
+        report: &'a mut Report,
+    ) -> Self {
+        Self { options, report, destination, client, map_state: None, batch: Batch::default() }
     }
 
     pub fn client(&self) -> Option<&'a ApiClient<'a>> {
@@ -89,11 +60,11 @@ impl<'a> BatchWriter<'a> {
 
     /// The key in the sidecar for a key of the input; `None` if the key is not selected.
     pub fn key_in_map(&mut self, key: &str, line_number: usize) -> CommandResult<Option<String>> {
-        if !key.starts_with(self.selected_prefix) {
+        if self.options.selected_prefix.is_some_and(|prefix| !key.starts_with(prefix)) {
             self.report.has_other_keys = true;
             return Ok(None);
         }
-        self.added_prefix.join(key, line_number, &mut self.report).map(Some)
+        self.options.added_prefix.join(key, line_number, self.report).map(Some)
     }
 
     /// The time that a key has left. If the sidecar's clock is behind the one that has set the
@@ -119,11 +90,11 @@ impl<'a> BatchWriter<'a> {
             return self.skip(&item.key);
         }
 
-        if let Some(warning) = self.flag_check.warning(&item.key, &item.value) {
+        if let Some(warning) = self.options.flag_check.warning(&item.key, &item.value) {
             self.report.note(item.line_number, &warning);
         }
 
-        item.ttl = item.ttl.into_iter().chain(self.max_ttl).min();
+        item.ttl = item.ttl.into_iter().chain(self.options.max_ttl).min();
         match self.search(&item.key) {
             Err(index) if self.batch.has_room_for(&item) => self.batch.insert(index, item),
             _ => {
@@ -147,7 +118,7 @@ impl<'a> BatchWriter<'a> {
     /// value would hide the group's own default for good. But a group without defaults could get
     /// the key in no other way.
     pub fn add_default(&mut self, item: Item) -> CommandResult {
-        let becomes_value = self.purpose == Purpose::Import
+        let becomes_value = self.options.purpose == Purpose::Import
             && self.map_state()?.is_some_and(|map| map.has_no_defaults);
         if !becomes_value {
             self.report.has_keys = true;
@@ -170,7 +141,7 @@ impl<'a> BatchWriter<'a> {
     /// that is written already stays in the sidecar.
     pub fn withdraw(&mut self, key: &str) -> bool {
         let Ok(index) = self.search(key) else {
-            return self.destination.withdraw(key, &mut self.report);
+            return self.destination.withdraw(key, self.report);
         };
 
         self.batch.remove(index);
@@ -183,7 +154,7 @@ impl<'a> BatchWriter<'a> {
     }
 
     pub fn flush(&mut self) -> CommandResult {
-        self.destination.take(&self.batch.take(), &mut self.report)
+        self.destination.take(self.batch.take(), self.report)
     }
 
     /// The index of the key in the batch, or else the index at which it belongs.

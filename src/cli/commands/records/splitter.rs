@@ -1,4 +1,4 @@
-//! Splits the input of `import` into pieces of valid JSON, and buffers as little input as possible.
+//! Splits the input into pieces of valid JSON, and buffers as little input as possible.
 //!
 //! A line that is complete JSON is a piece by itself, so NDJSON of any length can be streamed. If a
 //! line ends in the middle of a JSON value, as in an indented file, that line and the whole rest of

@@ -1,17 +1,18 @@
 //! Opens the input, chooses its reader, and ends a command that has read it.
 
 use super::item::BATCH_BYTES;
+use super::options::{Purpose, ReadOptions};
 use super::report::Report;
 use super::shapes::InputFormat;
-use super::writer::BatchWriter;
+use super::writer::{BatchWriter, Destination};
 use super::{json, snapshot};
-use crate::cli::command_line::CommandLine;
+use crate::cli::client::ApiClient;
 use crate::cli::commands::input::{
     UntilEnd, note_if_terminal, report_and_discard_input, unreadable,
 };
 use crate::cli::error::{CommandError, CommandResult, failed, usage};
 use crate::cli::output::note;
-use crate::core::disk::{BadJournal, is_journal, is_snapshot};
+use crate::core::disk::{is_journal, is_snapshot};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::os::fd::AsFd;
@@ -20,62 +21,61 @@ const CUT_OFF: &str = "the input lacks the last line of its export, so unless yo
                        that line, the export was cut off or has failed";
 
 /// A file, or standard input.
-#[derive(Clone, Copy)]
 pub struct Source<'a> {
-    pub line: &'a CommandLine,
-    pub path: Option<&'a str>,
+    options: &'a ReadOptions<'a>,
+    path: Option<String>,
+    file: File,
 }
 
-impl Source<'_> {
-    pub fn open(self) -> CommandResult<File> {
-        let command = self.line.command();
-        let Some(path) = self.path else {
-            note_if_terminal(&format!("type {command} FILE"));
-            return io::stdin().as_fd().try_clone_to_owned().map(File::from).map_err(unreadable);
+impl<'a> Source<'a> {
+    pub fn open(options: &'a ReadOptions<'a>, path: Option<&str>) -> CommandResult<Self> {
+        let command = match options.purpose {
+            Purpose::Import => "import",
+            Purpose::Restore => "restore",
         };
 
-        File::open(path).map_err(|error| {
-            let advice =
-                format!("under kubectl exec, pass a local file with -i and {command} <FILE");
-            usage(format!("cannot open {path:?}: {error}; {advice}"))
-        })
+        let file = match path {
+            Some(path) => File::open(path).map_err(|error| {
+                let advice =
+                    format!("under kubectl exec, pass a local file with -i and {command} <FILE");
+                usage(format!("cannot open {path:?}: {error}; {advice}"))
+            })?,
+            None => {
+                note_if_terminal(&format!("type {command} FILE"));
+                io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?.into()
+            }
+        };
+        Ok(Self { options, path: path.map(str::to_owned), file })
     }
 
-    /// Hands all keys to the writer's destination, also those before a mistake in the input.
-    pub fn read(self, input: File, writer: &mut BatchWriter<'_>) -> CommandResult {
-        let read = self.read_keys(input, writer);
+    /// Hands all keys to the destination, also those before a mistake in the input.
+    pub fn read(
+        &self,
+        client: Option<&ApiClient<'_>>,
+        destination: &mut dyn Destination,
+        report: &mut Report,
+    ) -> CommandResult {
+        let mut writer = BatchWriter::new(self.options, client, destination, report);
+        let read = self.read_keys(&mut writer);
         writer.flush().and(read)
     }
 
-    fn read_keys(self, input: File, writer: &mut BatchWriter<'_>) -> CommandResult {
-        let format = self.format()?;
-
-        let mut input = BufReader::with_capacity(BATCH_BYTES, UntilEnd::new(input));
+    fn read_keys(&self, writer: &mut BatchWriter<'_>) -> CommandResult {
+        let mut input = BufReader::with_capacity(BATCH_BYTES, UntilEnd::new(&self.file));
         let beginning = input.fill_buf().map_err(unreadable)?;
-        if is_snapshot(beginning) || is_journal(beginning) {
-            let is_salvaging = self.line.has("salvage");
-            let bad_journal = if is_salvaging { BadJournal::Salvage } else { BadJournal::Refuse };
-            snapshot::import(&mut input, bad_journal, writer)
-        } else {
-            json::import(&mut input, format, writer)
-        }
-    }
 
-    fn format(self) -> CommandResult<InputFormat> {
-        match self.line.option("from") {
-            None => Ok(InputFormat::Unspecified),
-            Some("object") => Ok(InputFormat::Object),
-            Some("consul") => Ok(InputFormat::Consul),
-            Some("etcd") => Ok(InputFormat::Etcd),
-            Some(_) => Err(usage("--from is invalid: expected consul, etcd or object")),
+        if is_snapshot(beginning) || is_journal(beginning) {
+            snapshot::read(&mut input, writer)
+        } else {
+            json::read(&mut input, writer)
         }
     }
 
     /// Ends the command before the end of its input. `summary` says what it has done until then.
-    pub fn abort(self, error: CommandError, summary: &str) -> CommandError {
+    pub fn abort(&self, error: CommandError, summary: &str) -> CommandError {
         let CommandError { cause, message } = error;
         let message = format!("{}; {summary}", message.unwrap_or_default());
-        match self.path {
+        match &self.path {
             Some(path) => CommandError { cause, message: Some(format!("{path:?}: {message}")) },
             None => report_and_discard_input(CommandError { cause, message: Some(message) }),
         }
@@ -83,7 +83,7 @@ impl Source<'_> {
 
     /// Ends the command with its summary. It has failed if there was no key, any did not fit, or a
     /// backup was cut off.
-    pub fn conclude(self, report: &Report, mut summary: String) -> CommandResult {
+    pub fn conclude(&self, report: &Report, mut summary: String) -> CommandResult {
         let is_cut_off = report.open_exports > 0;
         if !report.has_keys {
             let cut_off = if is_cut_off { format!("; {CUT_OFF}") } else { String::new() };
@@ -94,7 +94,7 @@ impl Source<'_> {
         }
 
         // etcd leaves out an empty value, so only the whole input tells that from a missing one.
-        if self.line.option("from") == Some("etcd") && !report.has_content {
+        if self.options.format == InputFormat::Etcd && !report.has_content {
             summary +=
                 "; warning: all values are empty; get them without --keys-only, and import again";
         }
@@ -103,7 +103,7 @@ impl Source<'_> {
         }
 
         // `import` is for chosen lines too, and nothing tells the first lines of a file from a cut.
-        let needs_whole_export = self.line.command() == "restore";
+        let needs_whole_export = self.options.purpose == Purpose::Restore;
         if report.rejected > 0 || (is_cut_off && needs_whole_export) {
             return Err(failed(summary));
         }
@@ -112,8 +112,8 @@ impl Source<'_> {
         Ok(())
     }
 
-    fn explain_lack_of_keys(self, report: &Report) -> String {
-        match (self.line.option("prefix").filter(|_| report.has_other_keys), self.path) {
+    fn explain_lack_of_keys(&self, report: &Report) -> String {
+        match (self.options.selected_prefix.filter(|_| report.has_other_keys), &self.path) {
             (Some(prefix), _) => {
                 let hint = if prefix.ends_with('*') { ", and * is no wildcard" } else { "" };
                 format!("no key of the input starts with {prefix:?}{hint}")

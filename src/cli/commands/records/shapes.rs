@@ -1,4 +1,4 @@
-//! Finds the keys and values in one JSON document. `import` takes these shapes:
+//! Finds the keys and values in one JSON document. These shapes are accepted:
 //!
 //! - a record, such as `{"key":"a","value":"1"}`, or an array of records;
 //! - a plain object, whose members are the keys: `{"a":"1"}`;
@@ -8,7 +8,7 @@
 
 use super::wrappers::{WRAPPER_WARNING, has_wrapper};
 use crate::api::json_input::Json;
-use crate::cli::commands::export_marks::{FIRST_MARK, LAST_MARK};
+use crate::cli::commands::export::{FIRST_MARK, LAST_MARK};
 use crate::cli::error::CommandResult;
 use crate::core::store::Timestamp;
 use std::borrow::Cow;

@@ -1,12 +1,13 @@
 //! `restore FOLDER`: lists the backups, restores the right ones, and then settles them.
 
-use super::catalog::{Catalog, Files, settle};
-use super::folder::{Condition, Folder};
-use super::name::{BackupName, Marker};
-use super::saving::{Saving, name_held_backups, save, say};
+use super::file::{Leftovers, Restore};
+use super::options::{Lifetimes, Mode, Options};
 use crate::cli::client::ApiClient;
-use crate::cli::commands::exporting::Export;
-use crate::cli::commands::import::{self, Leftovers};
+use crate::cli::commands::backups::catalog::{Catalog, Files, settle};
+use crate::cli::commands::backups::folder::{Condition, Folder};
+use crate::cli::commands::backups::name::{BackupName, Marker};
+use crate::cli::commands::backups::saving::{Saving, name_held_backups, save, say};
+use crate::cli::commands::export::Export;
 use crate::cli::commands::map_state::MapState;
 use crate::cli::error::{CommandError, CommandResult, failed, usage};
 use crate::cli::output::{note, reassure};
@@ -15,14 +16,30 @@ use std::path::Path;
 
 const BY_NUMBER: &str = "add --backup with a number from the list";
 
-pub fn restore(client: &ApiClient<'_>, path: &Path) -> CommandResult {
-    let line = client.command_line();
+pub fn restore(client: &ApiClient<'_>, options: &Options<'_>, path: &Path) -> CommandResult {
     let folder = Folder::open(path)?;
     let present_map = MapState::ask(client)?.lineage;
     let catalog = folder.catalog(present_map)?;
+    let plan = |backup: &BackupName| {
+        Restore::plan(client, options, Some(&folder.path_of(backup).to_string_lossy()))
+    };
 
     list_backups(&folder, &catalog);
-    let chosen = choose(client, &folder, &catalog)?;
+    if options.mode == Mode::Undo && options.is_dry_run && options.backup.is_none() {
+        // The backups that were made after a mistake agree with the map, so they cannot undo it.
+        for backup in catalog.backups().iter().rev().filter(|backup| folder.is_intact(backup)) {
+            let restore = plan(backup)?;
+            if restore.changes_the_map() {
+                let serial = backup.serial;
+                note(&format!(
+                    "backup {serial} is the newest that differs; to take it, add --backup {serial}"
+                ));
+                return carry_out(restore, options, backup).map(drop);
+            }
+        }
+    }
+
+    let chosen = choose(options, &catalog)?;
     chosen.iter().try_for_each(|backup| require_intact(&folder, backup))?;
     if chosen.len() > 1 {
         note("keys that were deleted between two of these losses can return");
@@ -31,12 +48,13 @@ pub fn restore(client: &ApiClient<'_>, path: &Path) -> CommandResult {
     // The newest goes first, since no later one replaces what it has added.
     let mut restored = Vec::new();
     for backup in chosen {
-        restored.push((backup, restore_backup(client, &folder, backup)?));
+        restored.push((backup, carry_out(plan(backup)?, options, backup)?));
     }
 
-    // After any other run, the backups still have keys that nobody has decided about.
-    let is_whole_restore = !line.has("dry-run") && !line.has("prefix");
-    if is_whole_restore { save_and_settle(client, &folder, present_map, &restored) } else { Ok(()) }
+    if options.restores_whole_backup() {
+        save_and_settle(client, &folder, present_map, &restored)?;
+    }
+    Ok(())
 }
 
 /// On standard error, so that the output of a dry run has only keys.
@@ -53,43 +71,36 @@ fn list_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) {
 
 /// The backups to restore, the newest first.
 fn choose<'c>(
-    client: &ApiClient<'_>,
-    folder: &Folder<'_>,
+    options: &Options<'_>,
     catalog: &'c Catalog<'_>,
 ) -> CommandResult<Vec<&'c BackupName>> {
-    let line = client.command_line();
     let Some(newest) = catalog.backups().last() else {
         return Err(failed("there is no backup: restore an uploaded one, as with kubectl exec -i"));
     };
 
-    if let Some(wanted) = line.option_or_variable("backup").filter(|it| !it.is_empty()) {
-        let found = catalog.backups().iter().rfind(|backup| backup.is_meant_by(&wanted));
+    if let Some(wanted) = &options.backup {
+        let found = catalog.backups().iter().rfind(|backup| backup.is_meant_by(wanted));
         let unknown = || usage(format!("there is no backup {wanted:?}: {BY_NUMBER}"));
         return Ok(vec![found.ok_or_else(unknown)?]);
     }
 
-    if line.has("overwrite") {
-        if !line.has("dry-run") {
+    if options.mode == Mode::Undo {
+        if !options.is_dry_run {
             return Err(usage(format!(
                 "nothing was restored, since the newest backup may hold the mistake already: \
                  {BY_NUMBER}"
             )));
         }
-
-        let Some(backup) = newest_that_differs(client, folder, catalog)? else {
-            return Ok(vec![newest]);
-        };
-        let serial = backup.serial;
-        note(&format!(
-            "backup {serial} is the newest that differs; to take it, add --backup {serial}"
-        ));
-        return Ok(vec![backup]);
+        return Ok(vec![newest]);
     }
 
     let mut chosen = catalog.of_lost_maps();
 
     // The first run has skipped the keys that expire, and has settled the backup all the same.
-    if chosen.is_empty() && line.has("with-ttl") && line.has("prefix") {
+    if chosen.is_empty()
+        && options.lifetimes == Lifetimes::Any
+        && options.input.selected_prefix.is_some()
+    {
         let settled = catalog.before_latest_loss();
         chosen.extend(settled.filter(|backup| !catalog.has(backup, Marker::Differs)));
     }
@@ -102,21 +113,6 @@ fn choose<'c>(
     Ok(chosen)
 }
 
-/// The backups that were made after a mistake agree with the map, so they cannot undo it.
-fn newest_that_differs<'c>(
-    client: &ApiClient<'_>,
-    folder: &Folder<'_>,
-    catalog: &'c Catalog<'_>,
-) -> CommandResult<Option<&'c BackupName>> {
-    for backup in catalog.backups().iter().rev().filter(|backup| folder.is_intact(backup)) {
-        let path = folder.path_of(backup);
-        if import::count_keys_to_restore(client, &path.to_string_lossy())? > 0 {
-            return Ok(Some(backup));
-        }
-    }
-    Ok(None)
-}
-
 fn require_intact(folder: &Folder<'_>, backup: &BackupName) -> CommandResult {
     let fault = match folder.condition(backup) {
         Condition::Intact { .. } => return Ok(()),
@@ -126,17 +122,16 @@ fn require_intact(folder: &Folder<'_>, backup: &BackupName) -> CommandResult {
     Err(failed(format!("nothing was restored, because {backup} {fault}")))
 }
 
-fn restore_backup(
-    client: &ApiClient<'_>,
-    folder: &Folder<'_>,
+fn carry_out(
+    restore: Restore<'_>,
+    options: &Options<'_>,
     backup: &BackupName,
 ) -> CommandResult<Leftovers> {
-    let verb = if client.command_line().has("dry-run") { "looking at" } else { "restoring" };
+    let verb = if options.is_dry_run { "looking at" } else { "restoring" };
     reassure(&format!("{verb} {backup}"));
 
     let command = format!("restore with --backup {}", backup.serial);
-    let path = folder.path_of(backup);
-    let leftovers = import::restore(client, Some(&path.to_string_lossy()), &command)?;
+    let leftovers = restore.carry_out(&command)?;
 
     if leftovers.expiring_keys > 0 {
         reassure(&format!(

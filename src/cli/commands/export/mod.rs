@@ -1,8 +1,13 @@
 //! `export`: prints the keys and values as NDJSON, or writes them to a file.
 
+mod marks;
+mod reading;
+
+pub use self::marks::{FIRST_MARK, LAST_MARK};
+pub use self::reading::{Defaults, Export};
+
 use super::atomic_file::AtomicFile;
-use super::exporting::{Defaults, Export};
-use super::import::count_keys_to_restore;
+use super::restore::has_keys_that_the_map_lacks;
 use crate::cli::client::ApiClient;
 use crate::cli::error::{CommandResult, failed};
 use crate::cli::output::{note, print};
@@ -12,11 +17,21 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 use std::{fs, io};
 
+pub fn run(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+    let line = client.command_line();
+    let defaults = if line.has("no-defaults") { Defaults::LeftOut } else { Defaults::Included };
+
+    match line.option("output") {
+        Some(path) => to_file(client, prefix, defaults, path),
+        None => to_stdout(client, prefix, defaults),
+    }
+}
+
 /// Prints what the sidecar has, and fails afterwards unless that is known to be complete.
-pub fn to_stdout(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
+fn to_stdout(client: &ApiClient<'_>, prefix: &str, defaults: Defaults) -> CommandResult {
     let export = Export::begin(client)?;
     let incomplete = |reason: &str| failed(format!("the export may be incomplete: {reason}"));
-    let counts = export.write(prefix, defaults_of(client), &mut print, incomplete)?;
+    let counts = export.write(prefix, defaults, &mut print, incomplete)?;
 
     // Whoever types `export FILE`, as for `import`, must not believe to have a backup.
     if counts.found == 0 && !prefix.is_empty() {
@@ -26,13 +41,13 @@ pub fn to_stdout(client: &ApiClient<'_>, prefix: &str) -> CommandResult {
 }
 
 /// Replaces the file only with an export that is known to be complete.
-pub fn to_file(client: &ApiClient<'_>, prefix: &str, path: &str) -> CommandResult {
+fn to_file(client: &ApiClient<'_>, prefix: &str, defaults: Defaults, path: &str) -> CommandResult {
     let unwritable = |error: io::Error| failed(format!("cannot write {path:?}: {error}"));
     let mut file = AtomicFile::create_for(path.as_ref()).map_err(unwritable)?;
 
     let export = Export::begin_file(client)?;
     let write = &mut |line: &[u8]| file.write(line).map_err(unwritable);
-    let counts = export.write_file(prefix, defaults_of(client), write)?;
+    let counts = export.write_file(prefix, defaults, write)?;
 
     if let Some(reason) = reason_to_keep_file(client, path, counts.written, export.map().age)? {
         return Err(failed(format!(
@@ -43,10 +58,6 @@ pub fn to_file(client: &ApiClient<'_>, prefix: &str, path: &str) -> CommandResul
     file.commit(path.as_ref()).map_err(unwritable)?;
     note(&format!("exported {}", format_key_count(counts.written)));
     Ok(())
-}
-
-fn defaults_of(client: &ApiClient<'_>) -> Defaults {
-    if client.command_line().has("no-defaults") { Defaults::LeftOut } else { Defaults::Included }
 }
 
 /// A complete export of a map that has been lost is still no substitute for the one before.
@@ -65,7 +76,7 @@ fn reason_to_keep_file(
     let is_of_earlier_map = clock::since_1970().saturating_sub(written_at) > map_age;
 
     // The sizes would not tell, since defaults and new sessions soon fill a map again.
-    let has_lost_keys = is_of_earlier_map && count_keys_to_restore(client, path)? > 0;
+    let has_lost_keys = is_of_earlier_map && has_keys_that_the_map_lacks(client, path)?;
     Ok(has_lost_keys.then_some(
         "it is older than the map, and has keys that the map lacks: if the map was lost, restore \
          the file",

@@ -4,7 +4,7 @@
 //! Under `kubectl exec` these keys share a memory limit with the map that they go into. So they are
 //! packed into two buffers, which shrink as the map grows.
 
-use crate::cli::commands::import::item::{BATCH_BYTES, Item};
+use crate::cli::commands::records::item::{BATCH_BYTES, Item};
 use crate::core::store::Timestamp;
 use std::time::{Duration, Instant};
 

@@ -1,0 +1,111 @@
+//! Writes the keys of a plan, and waits until the other pods have them.
+//!
+//! `core/store/map/backfill.rs` explains why added keys lose against any write or deletion.
+
+use super::options::Mode;
+use super::plan::{Plan, leave_alone};
+use crate::api::backfill::Found;
+use crate::cli::client::ApiClient;
+use crate::cli::commands::map_state::MapState;
+use crate::cli::commands::records::item::{Batch, Item};
+use crate::cli::commands::records::requests::{Findings, Request, send};
+use crate::cli::error::CommandResult;
+use crate::core::store::Timestamp;
+
+/// Asks for the confirmation of all that the sidecar has. A whole map may have to reach every pod,
+/// so the wait is the longest there is.
+const CONFIRMATION: &str = "/restore?replicas=ready&wait=60s";
+
+/// That wait is repeated for each time that so many keys were written. The largest map of short keys
+/// takes minutes to reach the pods.
+const KEYS_PER_WAIT: usize = 250_000;
+
+/// Succeeds if the sidecar takes the times of writes, and has heard the clock of every ready pod.
+const ROLL_CALL: &str = "/restore?dry=true&modified=0&replicas=ready&wait=10s";
+
+/// Which time the written keys get.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Dating {
+    /// That of their first writes, where the sidecar finds that safe.
+    AsInBackup,
+    /// One before any write.
+    In1970,
+    /// That of new writes, which replace whatever the map has.
+    Now,
+}
+
+impl Dating {
+    pub fn choose(client: &ApiClient<'_>, mode: Mode, map: &MapState) -> CommandResult<Self> {
+        if mode == Mode::Undo {
+            return Ok(Self::Now);
+        }
+
+        // A pod that is out of reach may have dated its writes before those of the backup.
+        let are_clocks_known = !map.may_lack_keys && client.post(ROLL_CALL, &[])?.is_success();
+        Ok(if are_clocks_known { Self::AsInBackup } else { Self::In1970 })
+    }
+}
+
+/// The plan's report then says what was written, also after an error.
+pub fn apply(client: &ApiClient<'_>, plan: &mut Plan, dating: Dating) -> CommandResult {
+    let mut batch = Batch::default();
+    while let Some(mut item) = plan.pop() {
+        if item.has_expired() {
+            plan.report.expired += 1;
+            continue;
+        }
+
+        if dating == Dating::In1970 {
+            item.written_at = Timestamp::BEGINNING;
+        }
+        if !batch.has_room_for(&item) {
+            write(client, &batch.take(), dating, plan)?;
+        }
+        batch.push(item);
+    }
+
+    write(client, &batch.take(), dating, plan)?;
+    await_confirmation(client, plan.report.written)
+}
+
+fn write(client: &ApiClient<'_>, items: &[Item], dating: Dating, plan: &mut Plan) -> CommandResult {
+    let request = if dating == Dating::Now { Request::Overwrite } else { Request::Backfill };
+
+    send(
+        client,
+        request,
+        items.iter().collect(),
+        &mut plan.report,
+        &mut |items, response, report| {
+            if request == Request::Overwrite {
+                response.require_success()?;
+                report.written += items.len();
+                return Ok(());
+            }
+
+            // The application may have written or deleted a key since it was found lacking.
+            for (item, found) in items.iter().zip(Findings::parse(response, items.len())?.of_keys) {
+                match found {
+                    Found::Nothing => report.written += 1,
+                    _ => leave_alone(item, found, report, &mut plan.differences),
+                }
+            }
+            Ok(())
+        },
+    )?;
+
+    plan.report.show_written("restored");
+    Ok(())
+}
+
+fn await_confirmation(client: &ApiClient<'_>, written_keys: usize) -> CommandResult {
+    let mut further_waits = written_keys / KEYS_PER_WAIT;
+    loop {
+        let response = client.post(CONFIRMATION, &[])?;
+        let is_unconfirmed = response.status == 504;
+        if !is_unconfirmed || further_waits == 0 {
+            return response.require_success().map(drop);
+        }
+        further_waits -= 1;
+    }
+}
