@@ -2,7 +2,7 @@
 
 use super::item::Item;
 use super::report::Report;
-use crate::api::backfill::{FOUND, FOUND_BYTES, FOUND_EXACTLY, Found};
+use crate::api::backfill::{FOUND_BYTES, FOUND_SIGNS, Found};
 use crate::cli::client::{ApiClient, ClientResponse, with_parameter};
 use crate::cli::error::{CommandResult, failed};
 use crate::core::store::Timestamp;
@@ -163,7 +163,7 @@ pub struct Findings {
 impl Findings {
     pub fn parse(response: ClientResponse, key_count: usize) -> CommandResult<Self> {
         let response = response.require_success()?;
-        let signs = response.stat(FOUND_EXACTLY).or(response.stat(FOUND)).unwrap_or_default();
+        let signs = response.stat(FOUND_SIGNS).unwrap_or_default();
         let of_keys: Vec<Found> = signs.bytes().filter_map(Found::of_sign).collect();
 
         match response.stat(FOUND_BYTES).and_then(|bytes| bytes.parse().ok()) {
