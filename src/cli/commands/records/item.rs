@@ -8,7 +8,13 @@ use std::time::Duration;
 /// sidecar with default settings accepts.
 pub const BATCH_BYTES: usize = 256 * 1024;
 
+/// Which of the input's items this is. Unlike a line, no two share it, and each reading of the same
+/// input gives the same.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub struct Position(pub u32);
+
 pub struct Item {
+    pub position: Position,
     /// Its line in the input, for messages. In a snapshot, the number of its record.
     pub line_number: usize,
     pub key: String,

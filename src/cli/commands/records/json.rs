@@ -112,6 +112,7 @@ fn add_record(record: Record, line_number: usize, writer: &mut BatchWriter<'_>) 
         record.expires_at.map(|expires_at| writer.time_until(expires_at)).transpose()?;
 
     let item = Item {
+        position: writer.next_position(),
         line_number,
         key,
         value: record.value,

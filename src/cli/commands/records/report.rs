@@ -39,11 +39,25 @@ pub struct Report {
     /// Keys that were too large, or for which the map had no room.
     pub rejected: usize,
 
+    is_silent: bool,
     notes_printed: usize,
     warnings_given: Vec<String>,
 }
 
 impl Report {
+    /// For the second reading of an input, about which all has been said.
+    pub fn silent() -> Self {
+        Self { is_silent: true, ..Self::default() }
+    }
+
+    /// Tells the user something about the input as a whole.
+    pub fn say(&self, text: &str) {
+        if !self.is_silent {
+            show_progress("");
+            note(text);
+        }
+    }
+
     /// Counts a key that cannot be written, and tells the user why.
     pub fn reject(&mut self, line_number: usize, message: &str) {
         self.has_keys = true;
@@ -55,7 +69,7 @@ impl Report {
     pub fn note(&mut self, line_number: usize, text: &str) {
         if self.notes_printed < MAX_NOTES {
             self.notes_printed += 1;
-            print_note(line_number, text);
+            self.say_of_line(line_number, text);
         }
     }
 
@@ -67,8 +81,12 @@ impl Report {
         }
 
         let text = if count < MAX_WARNINGS { warning } else { "further warnings are left out" };
-        print_note(line_number, text);
+        self.say_of_line(line_number, text);
         self.warnings_given.push(warning.to_owned());
+    }
+
+    fn say_of_line(&self, line_number: usize, text: &str) {
+        self.say(&format!("line {line_number}: {text}"));
     }
 
     /// Ends the progress line. Returns the `outcome`, followed by the keys that it does not cover.
@@ -96,11 +114,6 @@ impl Report {
     pub fn show_written(&self, verb: &str) {
         show_progress(&format!("{verb} {}…", format_key_count(self.written)));
     }
-}
-
-fn print_note(line_number: usize, text: &str) {
-    show_progress("");
-    note(&format!("line {line_number}: {text}"));
 }
 
 /// Replaces the status line, if stderr is a terminal.

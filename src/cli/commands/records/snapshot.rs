@@ -6,7 +6,6 @@ use super::item::Item;
 use super::writer::BatchWriter;
 use crate::cli::commands::input::MAX_HELD_BYTES;
 use crate::cli::error::{CommandError, CommandResult, usage};
-use crate::cli::output::note;
 use crate::core::disk::{BadJournal, Rejection, read_records};
 use crate::core::store::{Entry, Mark};
 use std::io::{self, Read};
@@ -17,10 +16,15 @@ pub fn read(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResult
     writer.begin_snapshot();
 
     let mut record_number = 0;
-    visit_records(input, writer.options.bad_journal, &mut |entry| {
+    let salvaged = visit_records(input, writer.options.bad_journal, &mut |entry| {
         record_number += 1;
         add_record(entry, record_number, writer)
-    })
+    })?;
+
+    if let Some(why) = salvaged {
+        writer.report.say(&format!("salvaging the snapshot: {why}"));
+    }
+    Ok(())
 }
 
 fn add_record(entry: &Entry, line_number: usize, writer: &mut BatchWriter<'_>) -> CommandResult {
@@ -34,6 +38,7 @@ fn add_record(entry: &Entry, line_number: usize, writer: &mut BatchWriter<'_>) -
 
     let ttl = entry.value_expiry().map(|expires_at| writer.time_until(expires_at)).transpose()?;
     let item = entry.value().map(|value| Item {
+        position: writer.next_position(),
         line_number,
         key: key.clone(),
         value: value.into(),
@@ -48,12 +53,12 @@ fn add_record(entry: &Entry, line_number: usize, writer: &mut BatchWriter<'_>) -
     item.map_or(Ok(()), |item| writer.add(item))
 }
 
-/// Visits the records in the order in which they were saved.
+/// Visits the records in the order in which they were saved. Returns what `--salvage` has passed over.
 fn visit_records(
     input: &mut dyn Read,
     bad_journal: BadJournal,
     visit: VisitRecord<'_>,
-) -> CommandResult {
+) -> CommandResult<Option<Rejection>> {
     let mut beginning = Vec::new();
     let read = input.take(MAX_HELD_BYTES as u64).read_to_end(&mut beginning);
     read.map_err(|error| unusable(error.into()))?;
@@ -73,13 +78,7 @@ fn visit_records(
         })
     });
 
-    if let Some(error) = visit_error {
-        return Err(error);
-    }
-    if let Some(why) = read.map_err(unusable)? {
-        note(&format!("salvaging the snapshot: {why}"));
-    }
-    Ok(())
+    visit_error.map_or_else(|| read.map_err(unusable), Err)
 }
 
 fn unusable(why: Rejection) -> CommandError {

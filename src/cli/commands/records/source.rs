@@ -14,8 +14,9 @@ use crate::cli::error::{CommandError, CommandResult, failed, usage};
 use crate::cli::output::note;
 use crate::core::disk::{is_journal, is_snapshot};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
 use std::os::fd::AsFd;
+use std::time::SystemTime;
 
 const CUT_OFF: &str = "the input lacks the last line of its export, so unless you have removed \
                        that line, the export was cut off or has failed";
@@ -25,6 +26,31 @@ pub struct Source<'a> {
     options: &'a ReadOptions<'a>,
     path: Option<String>,
     file: File,
+    /// `None` unless this is a regular file.
+    when_opened: Option<FileState>,
+}
+
+#[derive(Clone, Copy)]
+struct FileState {
+    /// A shell may have read the beginning of standard input already.
+    offset: u64,
+    length: u64,
+    modified_at: SystemTime,
+}
+
+impl FileState {
+    fn of(mut file: &File) -> Option<Self> {
+        let metadata = file.metadata().ok().filter(|metadata| metadata.is_file())?;
+        Some(Self {
+            offset: file.stream_position().ok()?,
+            length: metadata.len(),
+            modified_at: metadata.modified().ok()?,
+        })
+    }
+
+    fn has_same_content_as(self, other: Self) -> bool {
+        self.length == other.length && self.modified_at == other.modified_at
+    }
 }
 
 impl<'a> Source<'a> {
@@ -34,7 +60,7 @@ impl<'a> Source<'a> {
             Purpose::Restore => "restore",
         };
 
-        let file = match path {
+        let file: File = match path {
             Some(path) => File::open(path).map_err(|error| {
                 let advice =
                     format!("under kubectl exec, pass a local file with -i and {command} <FILE");
@@ -45,7 +71,8 @@ impl<'a> Source<'a> {
                 io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?.into()
             }
         };
-        Ok(Self { options, path: path.map(str::to_owned), file })
+        let when_opened = FileState::of(&file);
+        Ok(Self { options, path: path.map(str::to_owned), file, when_opened })
     }
 
     /// Hands all keys to the destination, also those before a mistake in the input.
@@ -58,6 +85,31 @@ impl<'a> Source<'a> {
         let mut writer = BatchWriter::new(self.options, client, destination, report);
         let read = self.read_keys(&mut writer);
         writer.flush().and(read)
+    }
+
+    pub fn can_be_read_again(&self) -> bool {
+        self.when_opened.is_some()
+    }
+
+    /// Hands the same items to another destination, apart from those that have expired since.
+    pub fn read_again(
+        &self,
+        client: &ApiClient<'_>,
+        destination: &mut dyn Destination,
+    ) -> CommandResult {
+        let start = self.require_unchanged()?.offset;
+        (&self.file).seek(SeekFrom::Start(start)).map_err(unreadable)?;
+
+        self.read(Some(client), destination, &mut Report::silent())?;
+        self.require_unchanged().map(drop)
+    }
+
+    /// Returns the state in which the file was opened.
+    fn require_unchanged(&self) -> CommandResult<FileState> {
+        match (self.when_opened, FileState::of(&self.file)) {
+            (Some(then), Some(now)) if then.has_same_content_as(now) => Ok(then),
+            _ => Err(failed("the input has changed while it was read")),
+        }
     }
 
     fn read_keys(&self, writer: &mut BatchWriter<'_>) -> CommandResult {

@@ -1,7 +1,7 @@
 //! Takes the keys that a reader finds, sorts out those that nobody wants, and passes the others on
 //! in batches.
 
-use super::item::{Batch, Item};
+use super::item::{Batch, Item, Position};
 use super::options::{Purpose, ReadOptions};
 use super::report::Report;
 use crate::api::MAX_TTL_MS;
@@ -42,6 +42,7 @@ pub struct BatchWriter<'a> {
     map_state: Option<MapState>,
     /// The items not yet passed on, sorted by key.
     batch: Batch,
+    last_position: Position,
 }
 
 impl<'a> BatchWriter<'a> {
@@ -51,11 +52,24 @@ impl<'a> BatchWriter<'a> {
         destination: &'a mut dyn Destination,
         report: &'a mut Report,
     ) -> Self {
-        Self { options, report, destination, client, map_state: None, batch: Batch::default() }
+        Self {
+            options,
+            report,
+            destination,
+            client,
+            map_state: None,
+            batch: Batch::default(),
+            last_position: Position::default(),
+        }
     }
 
     pub fn client(&self) -> Option<&'a ApiClient<'a>> {
         self.client
+    }
+
+    pub fn next_position(&mut self) -> Position {
+        self.last_position = Position(self.last_position.0.wrapping_add(1));
+        self.last_position
     }
 
     /// The key in the sidecar for a key of the input; `None` if the key is not selected.

@@ -2,13 +2,16 @@
 //!
 //! `core/store/map/backfill.rs` explains why added keys lose against any write or deletion.
 
+use super::differences::Differences;
 use super::options::Mode;
 use super::plan::{Plan, leave_alone};
 use crate::api::backfill::Found;
 use crate::cli::client::ApiClient;
 use crate::cli::commands::map_state::MapState;
 use crate::cli::commands::records::item::{Batch, Item};
+use crate::cli::commands::records::report::Report;
 use crate::cli::commands::records::requests::{Findings, Request, send};
+use crate::cli::commands::records::source::Source;
 use crate::cli::error::CommandResult;
 use crate::core::store::Timestamp;
 
@@ -47,36 +50,54 @@ impl Dating {
 }
 
 /// The plan's report then says what was written, also after an error.
-pub fn apply(client: &ApiClient<'_>, plan: &mut Plan, dating: Dating) -> CommandResult {
-    let mut batch = Batch::default();
-    while let Some(mut item) = plan.pop() {
-        if item.has_expired() {
-            plan.report.expired += 1;
-            continue;
-        }
+pub fn apply(
+    client: &ApiClient<'_>,
+    plan: &mut Plan,
+    source: &Source<'_>,
+    dating: Dating,
+) -> CommandResult {
+    let Plan { writes, report, differences } = plan;
+    let mut writer = Writer { client, dating, batch: Batch::default(), report, differences };
 
-        if dating == Dating::In1970 {
-            item.written_at = Timestamp::BEGINNING;
-        }
-        if !batch.has_room_for(&item) {
-            write(client, &batch.take(), dating, plan)?;
-        }
-        batch.push(item);
-    }
+    writes.drain(client, source, &mut |item| writer.add(item))?;
+    writer.flush()?;
 
-    write(client, &batch.take(), dating, plan)?;
-    await_confirmation(client, plan.report.written)
+    report.expired += writes.count();
+    await_confirmation(client, report.written)
 }
 
-fn write(client: &ApiClient<'_>, items: &[Item], dating: Dating, plan: &mut Plan) -> CommandResult {
-    let request = if dating == Dating::Now { Request::Overwrite } else { Request::Backfill };
+struct Writer<'a> {
+    client: &'a ApiClient<'a>,
+    dating: Dating,
+    batch: Batch,
+    report: &'a mut Report,
+    differences: &'a mut Differences,
+}
 
-    send(
-        client,
-        request,
-        items.iter().collect(),
-        &mut plan.report,
-        &mut |items, response, report| {
+impl Writer<'_> {
+    fn add(&mut self, mut item: Item) -> CommandResult {
+        if item.has_expired() {
+            self.report.expired += 1;
+            return Ok(());
+        }
+
+        if self.dating == Dating::In1970 {
+            item.written_at = Timestamp::BEGINNING;
+        }
+        if !self.batch.has_room_for(&item) {
+            self.flush()?;
+        }
+        self.batch.push(item);
+        Ok(())
+    }
+
+    fn flush(&mut self) -> CommandResult {
+        let request =
+            if self.dating == Dating::Now { Request::Overwrite } else { Request::Backfill };
+        let batch = self.batch.take();
+        let items = batch.iter().collect();
+
+        send(self.client, request, items, self.report, &mut |items, response, report| {
             if request == Request::Overwrite {
                 response.require_success()?;
                 report.written += items.len();
@@ -87,15 +108,15 @@ fn write(client: &ApiClient<'_>, items: &[Item], dating: Dating, plan: &mut Plan
             for (item, found) in items.iter().zip(Findings::parse(response, items.len())?.of_keys) {
                 match found {
                     Found::Nothing => report.written += 1,
-                    _ => leave_alone(item, found, report, &mut plan.differences),
+                    _ => leave_alone(item, found, report, self.differences),
                 }
             }
             Ok(())
-        },
-    )?;
+        })?;
 
-    plan.report.show_written("restored");
-    Ok(())
+        self.report.show_written("restored");
+        Ok(())
+    }
 }
 
 fn await_confirmation(client: &ApiClient<'_>, written_keys: usize) -> CommandResult {

@@ -49,7 +49,7 @@ impl<'a> Restore<'a> {
     }
 
     pub fn changes_the_map(&self) -> bool {
-        self.plan.keys() > 0
+        self.plan.writes.count() > 0
     }
 
     /// `command` is how the user can restore this input again.
@@ -73,8 +73,8 @@ impl<'a> Restore<'a> {
 
     /// Returns the summary.
     fn print_plan(&mut self) -> CommandResult<String> {
-        let summary = self.summarize("would restore", self.plan.keys());
-        self.plan.drain_keys(&mut list_key)?;
+        let summary = self.summarize("would restore", self.plan.writes.count());
+        self.plan.writes.drain_keys(self.client, &self.source, &mut list_key)?;
         Ok(summary)
     }
 
@@ -85,7 +85,7 @@ impl<'a> Restore<'a> {
             .and_then(|map| Dating::choose(self.client, self.options.mode, &map))
             .map_err(|error| self.source.abort(error, NOTHING_RESTORED))?;
 
-        let applied = apply(self.client, &mut self.plan, dating);
+        let applied = apply(self.client, &mut self.plan, &self.source, dating);
         let summary = self.summarize("restored", self.plan.report.written);
 
         let advice = "delete any pod whose node is dead, and run restore again";

@@ -11,7 +11,9 @@
 //! afterwards settles it.
 
 mod options;
+mod memory;
 mod stack;
+mod writes;
 mod differences;
 mod plan;
 mod apply;

@@ -53,6 +53,11 @@ impl<'a> Options<'a> {
         })
     }
 
+    /// Those of a plain dry run, for another command that looks at a backup.
+    pub fn for_look_at_file(line: &'a CommandLine) -> CommandResult<Self> {
+        Ok(Self { is_dry_run: true, ..Self::parse(line, false)? })
+    }
+
     /// After any other run, the backup still has keys that nobody has decided about.
     pub fn restores_whole_backup(&self) -> bool {
         !self.is_dry_run && self.input.selected_prefix.is_none()

@@ -3,12 +3,10 @@
 
 use super::differences::Differences;
 use super::options::{Lifetimes, Mode, Options};
-use super::stack::ItemStack;
+use super::writes::{Contents, Writes};
 use crate::api::backfill::Found;
 use crate::cli::client::ApiClient;
-use crate::cli::commands::input::MAX_HELD_BYTES;
 use crate::cli::commands::map_state::MapState;
-use crate::cli::commands::records::census::Census;
 use crate::cli::commands::records::item::Item;
 use crate::cli::commands::records::report::Report;
 use crate::cli::commands::records::requests::{
@@ -17,13 +15,9 @@ use crate::cli::commands::records::requests::{
 use crate::cli::commands::records::source::Source;
 use crate::cli::commands::records::writer::Destination;
 use crate::cli::error::{CommandResult, ErrorCause, failed};
-use crate::core::store::ENTRY_OVERHEAD_BYTES;
 
 pub struct Plan {
-    /// The keys to write, each counted once.
-    census: Census,
-    /// Their items in the order of the input. Of a repeated key, the last item counts.
-    held: ItemStack,
+    pub writes: Writes,
     /// What becomes of the other keys.
     pub report: Report,
     pub differences: Differences,
@@ -45,34 +39,37 @@ impl Plan {
         let mut planner = Planner::new(client, options, free_bytes)?;
         let mut report = Report::default();
         source.read(Some(client), &mut planner, &mut report)?;
-        planner.finish(report)
-    }
 
-    pub fn keys(&self) -> usize {
-        self.census.keys()
-    }
+        let Planner { writes, differences, room_bytes, .. } = planner;
+        if report.rejected > 0 {
+            return Err(failed(
+                "the input has keys that the sidecar cannot take: raise its limit, or remove their \
+                 lines",
+            ));
+        }
+        if writes.bytes() > room_bytes {
+            return Err(failed(format!(
+                "the keys to restore need {} bytes, and the map has room for {room_bytes}: raise \
+                 MAX_STORE_BYTES and the memory limit",
+                writes.bytes()
+            )));
+        }
 
-    /// Hands out the keys to write in the order of the input, which empties the plan.
-    pub fn drain_keys(&mut self, visit: &mut dyn FnMut(&str) -> CommandResult) -> CommandResult {
-        self.held.keys().filter(|key| self.census.remove(key)).try_for_each(visit)
-    }
-
-    /// The next item to write.
-    pub fn pop(&mut self) -> Option<Item> {
-        std::iter::from_fn(|| self.held.pop()).find(|item| self.census.remove(&item.key))
+        writes.require_all_within_reach(source)?;
+        Ok(Self { writes, report, differences })
     }
 }
 
 /// Whether a restore would take any key from this file. A damaged one counts as far as it can be read.
 pub fn has_keys_that_the_map_lacks(client: &ApiClient<'_>, path: &str) -> CommandResult<bool> {
-    let options = Options::parse(client.command_line(), false)?;
+    let options = Options::for_look_at_file(client.command_line())?;
     let source = Source::open(&options.input, Some(path))?;
 
     let no_room = 0;
     let mut planner = Planner::new(client, &options, no_room)?;
     match source.read(Some(client), &mut planner, &mut Report::default()) {
         Err(error) if error.cause != ErrorCause::Usage => Err(error),
-        _ => Ok(planner.census.keys() > 0),
+        _ => Ok(planner.writes.count() > 0),
     }
 }
 
@@ -96,13 +93,7 @@ struct Planner<'a> {
     max_value_bytes: usize,
     /// The map's free room, and that of the entries which are to be replaced.
     room_bytes: u64,
-
-    census: Census,
-    held: ItemStack,
-    /// What the items that are held would take in the map.
-    held_cost: u64,
-    /// Whether some item could not be held.
-    has_overflowed: bool,
+    writes: Writes,
     differences: Differences,
 }
 
@@ -112,40 +103,29 @@ impl<'a> Planner<'a> {
         options: &'a Options<'a>,
         free_bytes: u64,
     ) -> CommandResult<Self> {
+        let contents = if options.is_dry_run { Contents::Key } else { Contents::KeyAndValue };
         Ok(Self {
             client,
             options,
             max_value_bytes: client.max_value_bytes()?,
             room_bytes: free_bytes,
-            census: Census::new(0),
-            held: ItemStack::default(),
-            held_cost: 0,
-            has_overflowed: false,
+            writes: Writes::new(contents),
             differences: Differences::default(),
         })
-    }
-
-    fn add(&mut self, item: &Item) {
-        let max_held_cost = self.room_bytes.max(MAX_HELD_BYTES as u64);
-        let max_held_keys = max_held_cost / ENTRY_OVERHEAD_BYTES;
-        self.census.know_up_to(max_held_keys.try_into().unwrap_or(usize::MAX));
-
-        // Beyond the limit the keys are still counted, so that the refusal can say what is needed.
-        self.census.put(item);
-        self.has_overflowed |= self.held_cost + item.cost() > max_held_cost;
-        if !self.has_overflowed {
-            self.held_cost += item.cost();
-            self.held.push(item);
-        }
     }
 
     /// An earlier line for the key is out of date. Returns whether that one was to be written.
     fn forget(&mut self, key: &str) -> bool {
         self.differences.remove(key);
-        self.census.remove(key)
+        self.writes.remove(key)
     }
 
-    fn sort_out(&mut self, items: &[&Item], findings: Findings, report: &mut Report) {
+    fn sort_out(
+        &mut self,
+        items: &[&Item],
+        findings: Findings,
+        report: &mut Report,
+    ) -> CommandResult {
         let is_undo = self.options.mode == Mode::Undo;
         if is_undo {
             let unchanged = items.iter().zip(&findings.of_keys);
@@ -157,34 +137,13 @@ impl<'a> Planner<'a> {
         for (item, found) in items.iter().zip(findings.of_keys) {
             let is_replaced = is_undo && !is_in_map(item, found);
             if found == Found::Nothing || is_replaced {
-                self.add(item);
+                self.writes.add(item, self.room_bytes)?;
             } else {
                 self.forget(&item.key);
                 leave_alone(item, found, report, &mut self.differences);
             }
         }
-    }
-
-    fn finish(self, report: Report) -> CommandResult<Plan> {
-        let needed_bytes = self.census.bytes();
-        let reason = if report.rejected > 0 {
-            "the input has keys that the sidecar cannot take: raise its limit, or remove their lines"
-                .to_owned()
-        } else if needed_bytes > self.room_bytes {
-            format!(
-                "the keys to restore need {needed_bytes} bytes, and the map has room for {}: raise \
-                 MAX_STORE_BYTES and the memory limit",
-                self.room_bytes
-            )
-        } else if self.has_overflowed {
-            "the input repeats more keys than can be held in memory: restore one file at a time, \
-             the newest first"
-                .to_owned()
-        } else {
-            let Self { census, held, differences, .. } = self;
-            return Ok(Plan { census, held, report, differences });
-        };
-        Err(failed(reason))
+        Ok(())
     }
 }
 
@@ -204,14 +163,17 @@ impl Destination for Planner<'_> {
         let mut known = Vec::new();
         send(self.client, Request::Ask, wanted, report, &mut |items, response, _| {
             for (item, found) in items.iter().zip(Findings::parse(response, items.len())?.of_keys) {
-                if found == Found::Nothing { self.add(item) } else { known.push(*item) }
+                if found == Found::Nothing {
+                    self.writes.add(item, self.room_bytes)?;
+                } else {
+                    known.push(*item);
+                }
             }
             Ok(())
         })?;
 
         send(self.client, Request::Compare, known, report, &mut |items, response, report| {
-            self.sort_out(items, Findings::parse(response, items.len())?, report);
-            Ok(())
+            self.sort_out(items, Findings::parse(response, items.len())?, report)
         })
     }
 

@@ -1,10 +1,10 @@
-//! Holds the keys that `restore` will write. Standard input cannot be read twice, and the sidecar's
-//! container has no place for a temporary file.
+//! Holds the keys that `restore` will write. A pipe cannot be read twice, and the sidecar's container
+//! has no place for a temporary file.
 //!
 //! Under `kubectl exec` these keys share a memory limit with the map that they go into. So they are
 //! packed into two buffers, which shrink as the map grows.
 
-use crate::cli::commands::records::item::{BATCH_BYTES, Item};
+use crate::cli::commands::records::item::{BATCH_BYTES, Item, Position};
 use crate::core::store::Timestamp;
 use std::time::{Duration, Instant};
 
@@ -16,6 +16,7 @@ pub struct ItemStack {
 }
 
 struct Header {
+    position: Position,
     line_number: u32,
     key_len: u32,
     value_len: u32,
@@ -24,13 +25,20 @@ struct Header {
 }
 
 impl ItemStack {
-    pub fn push(&mut self, item: &Item) {
+    /// What [`ItemStack::push`] takes.
+    pub fn memory_for(item: &Item, value: &[u8]) -> usize {
+        size_of::<Header>() + item.key.len() + value.len()
+    }
+
+    /// Holds `value` in the place of the item's own.
+    pub fn push(&mut self, item: &Item, value: &[u8]) {
         self.bytes.extend_from_slice(item.key.as_bytes());
-        self.bytes.extend_from_slice(&item.value);
+        self.bytes.extend_from_slice(value);
         self.headers.push(Header {
+            position: item.position,
             line_number: item.line_number as u32,
             key_len: item.key.len() as u32,
-            value_len: item.value.len() as u32,
+            value_len: value.len() as u32,
             expires_at: item.ttl.map(|ttl| Instant::now() + ttl),
             written_at: item.written_at,
         });
@@ -49,6 +57,7 @@ impl ItemStack {
         }
 
         Some(Item {
+            position: header.position,
             line_number: header.line_number as usize,
             key,
             value,
@@ -59,12 +68,12 @@ impl ItemStack {
     }
 
     /// In the order in which they were pushed.
-    pub fn keys(&self) -> impl Iterator<Item = &str> {
+    pub fn keys(&self) -> impl Iterator<Item = (&str, Position)> {
         let mut rest = self.bytes.as_slice();
         self.headers.iter().map(move |header| {
             let (key, value_and_rest) = rest.split_at(header.key_len as usize);
             rest = &value_and_rest[header.value_len as usize..];
-            str::from_utf8(key).expect("the key was a string")
+            (str::from_utf8(key).expect("the key was a string"), header.position)
         })
     }
 
