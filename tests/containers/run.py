@@ -15,6 +15,7 @@ import dockerfile
 import image
 import limits
 import minimal
+import restores
 from harness.report import run_tests, suite, tests_in
 
 
@@ -22,7 +23,7 @@ def main(pattern=""):
     _, max_descriptors = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (max_descriptors, max_descriptors))
 
-    for module in [archives, dockerfile, image, limits, crowds, minimal]:
+    for module in [archives, dockerfile, image, limits, restores, crowds, minimal]:
         run_tests(test for test in tests_in(vars(module)) if re.search(pattern, test.__name__.removeprefix("test_")))
 
 

@@ -2,10 +2,11 @@
 //! when it is used for that.
 
 use super::{
-    assert_fails, assert_notes, keys_of_dry_run, line, line_with, records_of, run_client, stderr,
-    stdout_of,
+    assert_fails, assert_notes, keys_of_dry_run, line, line_with, records_of, run_client, spawn,
+    stderr, stdout, stdout_of,
 };
-use crate::support::{Cluster, Node};
+use crate::support::{Cluster, Node, Scratch};
+use std::io::{BufRead, BufReader};
 use std::process::Output;
 
 const NO_KEYS: [&str; 0] = [];
@@ -84,6 +85,59 @@ fn an_undo_in_a_full_map_uses_the_room_of_what_it_replaces_or_changes_nothing() 
 
     assert_notes(&run(&node, "restore --overwrite --all", &right), &["restored 1000 keys"]);
     assert_eq!(records_of(&node, &[]), right);
+}
+
+/// More than a restore holds in memory for so small a map. Only the last line of each key counts.
+fn lines_beyond_memory() -> String {
+    let round = |value: &str| String::from_iter((0..50).map(|n| line(&format!("k/{n:02}"), value)));
+    round(&"x".repeat(4_000)).repeat(45) + &round("last") + &line_with("odd", "v", r#","colour":1"#)
+}
+
+#[test]
+fn a_file_whose_values_cannot_be_held_is_read_twice() {
+    let folder = Scratch::new();
+    let file = folder.file("joined.ndjson", lines_beyond_memory() + &line("k/49", "same"));
+
+    for mode in [&["--overwrite", "--all"][..], &[]] {
+        let node = Node::alone(&[("MAX_STORE_BYTES", "256KiB")]);
+        node.write_fields(["k/48=other", "k/49=same"].map(str::to_owned));
+        let restore =
+            |more: &[&str]| run_client(&node, &[&["restore", &file], mode, more].concat(), b"");
+        let (count, value) = if mode.is_empty() { (49, "other") } else { (50, "last") };
+
+        let piped =
+            run_client(&node, &[&["restore"], mode].concat(), lines_beyond_memory().as_bytes());
+        assert!(stderr(&piped).contains("than can be held in memory"), "{piped:?}");
+        assert_eq!(stdout(&restore(&["--dry-run"])).lines().count(), count);
+        assert_eq!(node.count("keys"), 2);
+
+        let said = stderr(&restore(&[]));
+        assert!(said.contains(&format!("restored {count} keys;")), "{said}");
+        assert_eq!(said.matches("ignoring the member").count(), 1, "{said}");
+        assert_eq!(
+            ["k/00", "k/47", "k/48", "k/49"].map(|key| node.read(key)),
+            ["last", "last", value, "same"]
+        );
+    }
+}
+
+#[test]
+fn a_file_that_changes_before_its_second_reading_is_not_restored() {
+    let cluster = Cluster::start(2, &[("MAX_STORE_BYTES", "256KiB")]);
+    let [node, other] = &cluster.nodes[..] else { unreachable!() };
+    let folder = Scratch::new();
+    let file = folder.file("joined.ndjson", lines_beyond_memory());
+
+    // The command asks every pod for its clock before it writes.
+    other.freeze();
+    let mut command = spawn(node, &["restore", &file]);
+    let mut notes = BufReader::new(command.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(notes.next().unwrap().contains("ignoring the member"));
+
+    folder.file("joined.ndjson", line("k/00", "changed"));
+    other.signal("CONT");
+    assert!(notes.any(|note| note.contains("has changed while it was read")));
+    assert_eq!((command.wait().unwrap().code(), node.count("keys")), (Some(1), 0));
 }
 
 #[test]
