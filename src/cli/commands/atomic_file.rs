@@ -1,5 +1,6 @@
 //! A file that appears whole or not at all, and that only its owner can read.
 
+use crate::core::store::parse_hex;
 use crate::sys::folder;
 use rustix::fs::{AtFlags, CWD, linkat};
 use std::fs::{self, File};
@@ -13,8 +14,9 @@ const OWNER_ONLY: u32 = 0o600;
 /// Where a process finds its open files, even those without a name.
 const OPEN_FILES: &str = "/proc/self/fd";
 
-/// How the name of an unfinished file begins. Only a process that is killed leaves one behind.
-pub const UNFINISHED_PREFIX: &str = ".gossip-sidecar-";
+/// The name of an unfinished file is this, and a random number with so many hexadecimal digits.
+const UNFINISHED_PREFIX: &str = ".gossip-sidecar-";
+const RANDOM_DIGITS: usize = 16;
 
 /// Until [`AtomicFile::commit`], an earlier file at its path stays as it is.
 pub struct AtomicFile<'a> {
@@ -39,7 +41,8 @@ impl<'a> AtomicFile<'a> {
     }
 
     pub fn create_in(folder: &'a Path) -> io::Result<Self> {
-        let temporary = folder.join(format!("{UNFINISHED_PREFIX}{:016x}", fastrand::u64(..)));
+        let temporary =
+            folder.join(format!("{UNFINISHED_PREFIX}{:0RANDOM_DIGITS$x}", fastrand::u64(..)));
 
         let unnamed = create_unnamed(folder);
         let is_unnamed = unnamed.is_some();
@@ -75,6 +78,13 @@ impl Drop for AtomicFile<'_> {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.temporary);
     }
+}
+
+/// Only a process that is killed leaves such a file behind.
+pub fn is_unfinished(name: &str) -> bool {
+    name.strip_prefix(UNFINISHED_PREFIX)
+        .and_then(|digits| parse_hex(digits, RANDOM_DIGITS))
+        .is_some()
 }
 
 /// `None` if the file system has no such files, like NFS, or if the file could never get a name.

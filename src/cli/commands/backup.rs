@@ -1,14 +1,15 @@
 //! `backup FOLDER`: saves the map, and then removes the backups that are no longer needed.
 
+use super::backups::account::{describe_held_backups, say};
+use super::backups::catalog::Catalog;
 use super::backups::folder::Folder;
 use super::backups::name::BackupName;
-use super::backups::saving::{Saving, name_held_backups, save, say};
+use super::backups::saving::{Saving, save};
 use super::backups::site::name_site;
 use crate::cli::client::ApiClient;
 use crate::cli::commands::export::Export;
 use crate::cli::error::{CommandError, CommandResult, failed, usage};
 use crate::cli::output::note;
-use crate::core::store::Lineage;
 use rustix::fs::statvfs;
 use std::fs;
 use std::num::{IntErrorKind, NonZeroUsize};
@@ -24,6 +25,8 @@ struct Run<'a> {
     export: Export<'a>,
     /// How many backups stay beside the held ones; `None` for all.
     keep: Option<NonZeroUsize>,
+    /// `--give-up`: the number or the name of a backup, or `all`.
+    given_up: Option<String>,
 }
 
 pub fn run(client: &ApiClient<'_>, path: &Path) -> CommandResult {
@@ -32,18 +35,18 @@ pub fn run(client: &ApiClient<'_>, path: &Path) -> CommandResult {
 
     // A mistake in the number of backups must not cost tonight's.
     let run = Run {
-        folder: Folder::open(path)?,
+        folder: Folder::open(path, client)?,
         export: Export::begin_file(client)?,
         keep: keep.as_ref().ok().copied().flatten(),
+        given_up: line.option_or_variable("give-up").filter(|wanted| !wanted.is_empty()),
     };
+    run.folder.require_present_map(&run.export)?;
 
-    if let Some(wanted) = line.option_or_variable("give-up").filter(|it| !it.is_empty()) {
-        run.give_up(&wanted)?;
-    }
-    run.save()?;
-    run.rotate()?;
+    run.give_up()?;
+    let outcome = run.save().and_then(|()| run.rotate());
+    describe_held_backups(&run.folder, &run.folder.catalog()?).iter().for_each(|line| say(line));
 
-    name_held_backups(&run.folder, run.lineage())?;
+    outcome?;
     name_site(&run.folder, line)?;
     keep.map(drop)
 }
@@ -60,16 +63,14 @@ fn parse_keep(text: &str) -> CommandResult<Option<NonZeroUsize>> {
 }
 
 impl Run<'_> {
-    fn lineage(&self) -> Lineage {
-        self.export.map().lineage
-    }
+    fn give_up(&self) -> CommandResult {
+        let Some(wanted) = self.given_up.as_deref() else { return Ok(()) };
 
-    fn give_up(&self, wanted: &str) -> CommandResult {
-        let catalog = self.folder.catalog(self.lineage())?;
+        let catalog = self.folder.catalog()?;
         let mut given_up = catalog.held();
         given_up.retain(|backup| wanted == "all" || backup.is_meant_by(wanted));
 
-        if given_up.is_empty() && wanted != "all" {
+        if given_up.is_empty() && wanted != "all" && self.given_up_group(&catalog).is_none() {
             note(&format!("nothing was given up, because no backup {wanted:?} is held"));
         }
         for backup in given_up {
@@ -77,6 +78,17 @@ impl Run<'_> {
             say(&format!("{backup} rotates from now on: it was given up"));
         }
         Ok(())
+    }
+
+    /// Another group is given up by the number of its newest backup. While the group lives, that
+    /// number changes, so a `GIVE_UP` that somebody has forgotten does it no harm.
+    fn given_up_group<'c>(
+        &self,
+        catalog: &'c Catalog<'_>,
+    ) -> Option<(&'c String, &'c Vec<BackupName>)> {
+        let wanted = self.given_up.as_deref()?;
+        let mut groups = catalog.inventory.of_other_groups.iter();
+        groups.find(|(_, backups)| backups.last().is_some_and(|newest| newest.is_meant_by(wanted)))
     }
 
     fn save(&self) -> CommandResult {
@@ -96,12 +108,18 @@ impl Run<'_> {
     }
 
     fn rotate(&self) -> CommandResult {
-        let catalog = self.folder.catalog(self.lineage())?;
-        self.folder.carry_out(catalog.rotate(self.keep))
+        let catalog = self.folder.catalog()?;
+        self.folder.carry_out(catalog.rotate(self.keep))?;
+
+        if let Some((group, backups)) = self.given_up_group(&catalog) {
+            self.folder.carry_out(catalog.remove(backups.iter()))?;
+            say(&format!("removed the backups of the group {group}, which was given up"));
+        }
+        Ok(())
     }
 
     fn explain_empty_map(&self) -> CommandResult<CommandError> {
-        let catalog = self.folder.catalog(self.lineage())?;
+        let catalog = self.folder.catalog()?;
         let is_lost = !catalog.of_lost_maps().is_empty();
 
         let cure = if is_lost { "restore it" } else { "write a key, and run the backup again" };
@@ -109,18 +127,23 @@ impl Run<'_> {
     }
 
     fn explain_full_volume(&self, new_bytes: u64) -> CommandResult<CommandError> {
-        let catalog = self.folder.catalog(self.lineage())?;
+        let catalog = self.folder.catalog()?;
         let held = catalog.held();
         let rotating = catalog.backups().iter().filter(|backup| !held.contains(backup));
 
-        let beside_held = self.keep_that_fits(new_bytes, rotating.collect());
-        let without_held = self.keep_that_fits(new_bytes, catalog.backups().iter().collect());
+        let keep_without = |removable| {
+            let keep = self.keep_that_fits(new_bytes, removable);
+            (keep >= catalog.fewest_to_keep() as u64).then_some(keep)
+        };
+        let beside_held = keep_without(rotating.collect());
+        let without_held = keep_without(catalog.backups().iter().collect());
+
         let other_cure = match (beside_held, without_held) {
-            (0, 0) => String::new(),
-            (0, keep) => {
+            (Some(keep), _) => format!(", or set KEEP={keep}"),
+            (None, Some(keep)) => {
                 format!(", or, if you need no held backup, set GIVE_UP=all and KEEP={keep}")
             }
-            (keep, _) => format!(", or set KEEP={keep}"),
+            (None, None) => String::new(),
         };
         Ok(failed(format!(
             "no backup was made, because the volume is full: enlarge it or its quota{other_cure}, \

@@ -1,20 +1,21 @@
 //! Decides about a folder of backups: the next number, which backups are held, and which go.
 //!
-//! All of it is a pure function of the names in the folder, the present map's lineage, and which
-//! files are intact. A decision is a list of [`Step`]s, in an order that is safe to break off.
+//! All of it is a pure function of the names in the folder, the present map, the backups' labels, and
+//! which files are intact. A decision is a list of [`Step`]s, in an order that is safe to break off.
 
+use super::inventory::{Files, Inventory};
+use super::label::Label;
 use super::name::{BackupName, Marker};
-use crate::cli::commands::atomic_file::UNFINISHED_PREFIX;
+use crate::cli::commands::atomic_file::is_unfinished;
 use crate::core::store::Lineage;
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
-/// How the Jobs of 0.11.0 began the name of an unfinished file.
-const UNFINISHED_COPY_PREFIX: &str = ".new-";
-
-/// Reading a file takes time, so this is asked only of the few backups that need it.
-pub trait Files {
-    fn is_intact(&self, backup: &BackupName) -> bool;
+/// The map of the sidecar that a run talks to.
+#[derive(Clone, Default)]
+pub struct PresentMap {
+    pub group: String,
+    pub lineage: Lineage,
 }
 
 /// A change of the folder.
@@ -28,45 +29,59 @@ pub enum Step {
 pub struct Catalog<'a> {
     names: BTreeSet<String>,
     files: &'a dyn Files,
-    /// The oldest first.
-    backups: Vec<BackupName>,
-    present_map: Lineage,
+    pub inventory: Inventory,
+    pub present_map: &'a PresentMap,
 }
 
 impl<'a> Catalog<'a> {
-    pub fn new(names: BTreeSet<String>, files: &'a dyn Files, present_map: Lineage) -> Self {
-        let mut backups: Vec<_> = names.iter().filter_map(|name| BackupName::parse(name)).collect();
-        backups.sort_unstable();
-        Self { names, files, backups, present_map }
+    pub fn new(names: BTreeSet<String>, files: &'a dyn Files, present_map: &'a PresentMap) -> Self {
+        let inventory = Inventory::of(&names, files, &present_map.group);
+        Self { names, files, inventory, present_map }
     }
 
+    /// Those of our group, the oldest first. Only these are held, rotated, or chosen for a restore.
     pub fn backups(&self) -> &[BackupName] {
-        &self.backups
+        &self.inventory.ours
     }
 
+    /// A number means one backup, whatever its group, and also if it gets its name back.
     pub fn next_serial(&self) -> u64 {
-        self.backups.last().map_or(1, |newest| newest.serial.saturating_add(1))
+        let renamed = self.inventory.renamed.iter().map(|renamed| &renamed.backup);
+        let newest = self.inventory.backups().chain(renamed).max();
+        newest.map_or(1, |newest| newest.serial.saturating_add(1))
+    }
+
+    pub fn next_label(&self) -> Label {
+        let previous_serial = self.backups().last().map_or(0, |newest| newest.serial);
+        Label { group: self.present_map.group.clone(), previous_serial }
     }
 
     pub fn has(&self, backup: &BackupName, marker: Marker) -> bool {
         self.names.contains(&backup.with(marker))
     }
 
-    /// Whether another map came after the backup at this index. A gap in the numbers shows that
+    /// Whether another map came after the backup at this index. A gap among the backups shows that
     /// even if the other map's files are gone: the rotation leaves one only after a held backup.
     fn ends_a_map(&self, index: usize) -> bool {
-        let backup = &self.backups[index];
-        match self.backups.get(index + 1) {
-            Some(next) => next.lineage != backup.lineage || next.serial - backup.serial > 1,
-            None => self.present_map != backup.lineage,
-        }
+        let backup = &self.backups()[index];
+        let Some(next) = self.backups().get(index + 1) else {
+            return self.present_map.lineage != backup.lineage;
+        };
+
+        let before_next = self.files.label(next).map_or(next.serial - 1, |it| it.previous_serial);
+        next.lineage != backup.lineage || before_next > backup.serial
     }
 
     /// The last backup before the latest loss, settled or not.
     pub fn before_latest_loss(&self) -> Option<&BackupName> {
-        (0..self.backups.len())
-            .rfind(|&index| self.ends_a_map(index))
-            .map(|index| &self.backups[index])
+        let index = (0..self.backups().len()).rfind(|&index| self.ends_a_map(index))?;
+        Some(&self.backups()[index])
+    }
+
+    /// The damaged backups whose group no other backup names. The damage may be in that name.
+    pub fn of_doubtful_groups(&self) -> impl Iterator<Item = &BackupName> {
+        let sole_backups = self.inventory.of_other_groups.values().filter(|it| it.len() == 1);
+        sole_backups.flatten().filter(|backup| !self.files.is_intact(backup))
     }
 
     /// The last backup before each loss unless it is settled, the newest first. If such a backup is
@@ -75,7 +90,7 @@ impl<'a> Catalog<'a> {
         let mut found = Vec::new();
         let mut needs_substitute = false;
 
-        for (index, backup) in self.backups.iter().enumerate().rev() {
+        for (index, backup) in self.backups().iter().enumerate().rev() {
             if !self.ends_a_map(index) && !needs_substitute {
                 continue;
             }
@@ -94,7 +109,13 @@ impl<'a> Catalog<'a> {
         let is_held = |backup: &&BackupName| {
             of_lost_maps.contains(backup) || self.has(backup, Marker::Differs)
         };
-        self.backups.iter().filter(is_held).collect()
+        self.backups().iter().filter(is_held).collect()
+    }
+
+    /// How many of the newest backups stay whatever `keep` is: all from the newest intact one on.
+    pub fn fewest_to_keep(&self) -> usize {
+        let mut newest_first = self.backups().iter().rev();
+        newest_first.position(|backup| self.files.is_intact(backup)).unwrap_or(0) + 1
     }
 
     /// Removes what killed runs have left, and all backups but the held ones and the newest `keep`.
@@ -103,28 +124,32 @@ impl<'a> Catalog<'a> {
         let leftovers = self.names.iter().filter(|name| self.is_left_over(name));
         let mut steps: Vec<_> = leftovers.cloned().map(Step::Remove).collect();
 
-        let surplus = keep.map_or(0, |keep| self.backups.len().saturating_sub(keep.get()));
+        let kept = keep.map_or(usize::MAX, |keep| keep.get().max(self.fewest_to_keep()));
+        let surplus = &self.backups()[..self.backups().len().saturating_sub(kept)];
         let held = self.held();
 
-        // The oldest go first, so that a run which is killed leaves no gap that looks like a loss.
-        for backup in self.backups[..surplus].iter().filter(|backup| !held.contains(backup)) {
+        steps.extend(self.remove(surplus.iter().filter(|backup| !held.contains(backup))));
+        steps
+    }
+
+    /// Takes the oldest first, so that a run which is killed leaves no gap that looks like a loss.
+    pub fn remove<'b>(&self, backups: impl Iterator<Item = &'b BackupName>) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for backup in backups {
             steps.push(Step::Remove(backup.to_string()));
-            if self.has(backup, Marker::Settled) {
-                steps.push(Step::Remove(backup.with(Marker::Settled)));
-            }
+
+            let markers = Marker::ALL.into_iter().filter(|marker| self.has(backup, *marker));
+            steps.extend(markers.map(|marker| Step::Remove(backup.with(marker))));
         }
         steps
     }
 
     fn is_left_over(&self, name: &str) -> bool {
-        let is_marker_of_no_file = |marker: &Marker| {
-            let backup = name.strip_suffix(marker.suffix());
-            backup.is_some_and(|it| BackupName::parse(it).is_some() && !self.names.contains(it))
+        let is_gone = |backup: BackupName| {
+            let is_renamed = self.inventory.renamed.iter().any(|it| it.backup == backup);
+            !is_renamed && !self.names.contains(&backup.to_string())
         };
-
-        name.starts_with(UNFINISHED_PREFIX)
-            || name.starts_with(UNFINISHED_COPY_PREFIX)
-            || Marker::ALL.iter().any(is_marker_of_no_file)
+        is_unfinished(name) || Marker::backup_of(name).is_some_and(is_gone)
     }
 
     /// Lets a held backup rotate like any other.
@@ -149,6 +174,7 @@ mod tests {
     use crate::cli::commands::backups::name::Checksum;
     use proptest::prelude::*;
     use proptest::sample::Index;
+    use std::collections::BTreeMap;
     use std::time::UNIX_EPOCH;
 
     /// A run's last field is the number of steps after which it is killed.
@@ -163,7 +189,9 @@ mod tests {
             is_volume_full: bool,
             steps: usize,
         },
+        /// Of any lost map, as with `--backup`.
         Restore {
+            backup: Index,
             has_other_values: bool,
             steps: usize,
         },
@@ -172,6 +200,10 @@ mod tests {
             steps: usize,
         },
         Damage(Index),
+        /// Another group has the same folder.
+        BackupOfNeighbour {
+            keep: usize,
+        },
     }
 
     fn any_event() -> impl Strategy<Value = Event> {
@@ -181,11 +213,25 @@ mod tests {
             8 => (0..4_usize, any::<bool>(), steps()).prop_map(|(keep, is_volume_full, steps)| {
                 Event::Backup { keep, is_volume_full, steps }
             }),
-            1 => (any::<bool>(), steps())
-                .prop_map(|(has_other_values, steps)| Event::Restore { has_other_values, steps }),
+            1 => (any::<Index>(), any::<bool>(), steps()).prop_map(|(backup, has_other_values, steps)| {
+                Event::Restore { backup, has_other_values, steps }
+            }),
             1 => (any::<Index>(), steps())
                 .prop_map(|(backup, steps)| Event::GiveUp { backup, steps }),
             1 => any::<Index>().prop_map(Event::Damage),
+            2 => (0..4_usize).prop_map(|keep| Event::BackupOfNeighbour { keep }),
+        ]
+    }
+
+    /// Any name, or one that misses ours by little.
+    fn any_name_of_a_user() -> impl Strategy<Value = String> {
+        prop_oneof![
+            "[^/]{1,40}",
+            r"\.(gossip-sidecar|new)-([0-9a-f]{0,15}|[0-9a-f]{17,20}|[A-F]{16}|[a-z.]{1,15})",
+            r"[0-9]{1,10}_(|[0-9a-f]{12}_)[0-9T-]{0,12}Z\.ndjson(|\.settled|\.differs)",
+            r"(\+[0-9]{4}|[0-9]{1,4}|[0-9]{6,10}|00000)_2026-12-01T0317Z\.ndjson(|\.settled)",
+            r"00001_([a-z]{1,11}|[A-F]{12}|0{12}_[0-9a-f]{1,7}|0{12}_\+0{7})_2026-12-01T0317Z\.ndjson",
+            r"00001_2026-(13-01T0317|12-32T0317|12-01T2417|12-01T031700|12-01T03:17)Z\.ndjson",
         ]
     }
 
@@ -193,13 +239,24 @@ mod tests {
         Lineage::parse(&format!("{map:012x}")).unwrap()
     }
 
-    /// The numbers of the backups that are damaged.
-    #[derive(Default)]
-    struct Damaged(BTreeSet<u64>);
+    fn map_of(group: &str, map: u8) -> PresentMap {
+        PresentMap { group: group.to_owned(), lineage: lineage(map) }
+    }
 
-    impl Files for Damaged {
+    /// By the numbers of the backups.
+    #[derive(Default)]
+    struct Contents {
+        damaged: BTreeSet<u64>,
+        labels: BTreeMap<u64, Label>,
+    }
+
+    impl Files for Contents {
         fn is_intact(&self, backup: &BackupName) -> bool {
-            !self.0.contains(&backup.serial)
+            !self.damaged.contains(&backup.serial)
+        }
+
+        fn label(&self, backup: &BackupName) -> Option<Label> {
+            self.labels.get(&backup.serial).cloned()
         }
     }
 
@@ -207,8 +264,10 @@ mod tests {
     #[derive(Default)]
     struct Site {
         names: BTreeSet<String>,
-        map: Lineage,
-        damaged: Damaged,
+        map: PresentMap,
+        contents: Contents,
+        /// Whether our backups lack labels, like those of earlier releases.
+        is_unlabelled: bool,
         newest: Option<BackupName>,
         /// The backups after which one of another map was made, until they are settled.
         of_lost_maps: BTreeSet<BackupName>,
@@ -218,8 +277,35 @@ mod tests {
     }
 
     impl Site {
+        fn new(is_unlabelled: bool) -> Self {
+            Self { map: map_of("shop", 0), is_unlabelled, ..Self::default() }
+        }
+
         fn catalog(&self) -> Catalog<'_> {
-            Catalog::new(self.names.clone(), &self.damaged, self.map)
+            Catalog::new(self.names.clone(), &self.contents, &self.map)
+        }
+
+        fn files_of_neighbour(&self) -> Vec<u64> {
+            let serials =
+                self.names.iter().filter_map(|name| Some(BackupName::parse(name)?.serial));
+            let label_of = |serial: &u64| self.contents.labels.get(serial);
+            serials.filter(|it| label_of(it).is_some_and(|label| label.group != "shop")).collect()
+        }
+
+        fn newest_intact(&self) -> Option<BackupName> {
+            self.catalog().backups().iter().rfind(|it| self.contents.is_intact(it)).cloned()
+        }
+
+        fn write_file(&mut self, map: &PresentMap) -> BackupName {
+            let catalog = Catalog::new(self.names.clone(), &self.contents, map);
+            let new = BackupName::new(catalog.next_serial(), map.lineage, Checksum(0), UNIX_EPOCH);
+
+            let label = catalog.next_label();
+            if !self.is_unlabelled {
+                self.contents.labels.insert(new.serial, label);
+            }
+            assert!(self.names.insert(new.to_string()));
+            new
         }
 
         fn apply(&mut self, steps: Vec<Step>, steps_left: &mut usize) {
@@ -246,34 +332,51 @@ mod tests {
             let Some(fewer) = steps_left.checked_sub(1) else { return };
             *steps_left = fewer;
 
-            let new =
-                BackupName::new(self.catalog().next_serial(), self.map, Checksum(0), UNIX_EPOCH);
+            let new = self.write_file(&self.map.clone());
             assert!(self.newest.as_ref().is_none_or(|newest| newest.serial < new.serial));
-            self.names.insert(new.to_string());
 
             let previous = self.newest.replace(new);
-            let is_lost = |it: &BackupName| it.lineage != self.map && !self.settled.contains(it);
+            let is_lost =
+                |it: &BackupName| it.lineage != self.map.lineage && !self.settled.contains(it);
             self.of_lost_maps.extend(previous.filter(is_lost));
         }
 
         fn rotate(&mut self, keep: usize, steps_left: &mut usize) {
+            let newest_intact = self.newest_intact();
+            let files_of_neighbour = self.files_of_neighbour();
+
             let steps = self.catalog().rotate(NonZeroUsize::new(keep));
             self.apply(steps, steps_left);
+
+            assert_eq!(self.newest_intact(), newest_intact);
+            assert_eq!(self.files_of_neighbour(), files_of_neighbour);
         }
 
-        fn restore(&mut self, has_other_values: bool, mut steps_left: usize) {
-            let chosen = Vec::from_iter(self.catalog().of_lost_maps().into_iter().cloned());
-            if chosen.is_empty() || chosen.iter().any(|backup| !self.damaged.is_intact(backup)) {
+        fn back_up_neighbour(&mut self, keep: usize) {
+            let ours = self.catalog().backups().to_vec();
+            let map = map_of("staging", 9);
+            self.write_file(&map);
+
+            let catalog = Catalog::new(self.names.clone(), &self.contents, &map);
+            self.apply(catalog.rotate(NonZeroUsize::new(keep)), &mut { usize::MAX });
+            assert_eq!(self.catalog().backups(), ours);
+        }
+
+        fn restore(&mut self, index: Index, has_other_values: bool, mut steps_left: usize) {
+            let catalog = self.catalog();
+            let mut offered = catalog.of_lost_maps();
+            offered.retain(|backup| self.contents.is_intact(backup));
+            if offered.is_empty() {
                 return;
             }
 
+            let backup = (*index.get(&offered)).clone();
+            assert!(!self.settled.contains(&backup), "{backup} is offered again");
+
             self.save(&mut steps_left);
-            for backup in &chosen {
-                assert!(!self.settled.contains(backup), "{backup} is chosen again");
-                self.apply(settle(backup, has_other_values), &mut steps_left);
-                if has_other_values && self.settled.contains(backup) {
-                    self.differing.insert(backup.clone());
-                }
+            self.apply(settle(&backup, has_other_values), &mut steps_left);
+            if has_other_values && self.settled.contains(&backup) {
+                self.differing.insert(backup);
             }
         }
 
@@ -292,7 +395,7 @@ mod tests {
 
         fn undergo(&mut self, event: Event) {
             match event {
-                Event::Loss { map } => self.map = lineage(map),
+                Event::Loss { map } => self.map.lineage = lineage(map),
                 Event::Backup { keep, is_volume_full, mut steps } => {
                     if is_volume_full {
                         self.rotate(keep, &mut steps);
@@ -300,13 +403,18 @@ mod tests {
                     self.save(&mut steps);
                     self.rotate(keep, &mut steps);
                 }
-                Event::Restore { has_other_values, steps } => self.restore(has_other_values, steps),
+                Event::Restore { backup, has_other_values, steps } => {
+                    self.restore(backup, has_other_values, steps)
+                }
+                // Without labels, nothing tells the groups apart.
+                Event::BackupOfNeighbour { .. } if self.is_unlabelled => {}
+                Event::BackupOfNeighbour { keep } => self.back_up_neighbour(keep),
                 Event::GiveUp { backup, steps } => self.give_up(backup, steps),
                 Event::Damage(index) => {
                     let catalog = self.catalog();
                     if !catalog.backups().is_empty() {
                         let serial = index.get(catalog.backups()).serial;
-                        self.damaged.0.insert(serial);
+                        self.contents.damaged.insert(serial);
                     }
                 }
             }
@@ -319,8 +427,9 @@ mod tests {
         #[test]
         fn no_run_or_kill_removes_a_backup_that_is_neither_restored_nor_given_up(
             events in prop::collection::vec(any_event(), 1..60),
+            is_unlabelled: bool,
         ) {
-            let mut site = Site::default();
+            let mut site = Site::new(is_unlabelled);
             for event in events {
                 site.undergo(event);
 
@@ -339,8 +448,9 @@ mod tests {
         fn without_damage_only_real_losses_are_reported_and_the_rest_rotates(
             events in prop::collection::vec(any_event(), 1..60),
             keep in 1..4_usize,
+            is_unlabelled: bool,
         ) {
-            let mut site = Site::default();
+            let mut site = Site::new(is_unlabelled);
             for event in events.into_iter().filter(|event| !matches!(event, Event::Damage(_))) {
                 site.undergo(event);
             }
@@ -357,7 +467,38 @@ mod tests {
         }
 
         #[test]
-        fn a_name_is_read_as_it_is_written(serial: u64, map: u8, checksum: u32) {
+        fn no_run_touches_or_counts_a_file_of_the_user(
+            events in prop::collection::vec(any_event(), 1..30),
+            own_names in prop::collection::btree_set(any_name_of_a_user(), 1..8),
+        ) {
+            let mut site = Site::new(false);
+            let mut twin = Site { names: own_names.clone(), ..Site::new(false) };
+            for event in events {
+                site.undergo(event.clone());
+                twin.undergo(event);
+            }
+            prop_assert_eq!(twin.names, &site.names | &own_names);
+        }
+
+        #[test]
+        fn a_backup_with_more_around_its_name_is_known_and_never_removed(
+            before in "|[ -~]{0,8}[^0-9/]",
+            ending in "[ -~]{0,12}",
+        ) {
+            let backup = BackupName::new(7, lineage(1), Checksum(0), UNIX_EPOCH);
+            let name = before + &backup.to_string().replace(".ndjson", &ending);
+            prop_assume!(BackupName::parse(&name).is_none());
+
+            let mut site = Site { names: [name.clone()].into(), ..Site::new(false) };
+            for _ in 0..2 {
+                site.undergo(Event::Backup { keep: 1, is_volume_full: false, steps: usize::MAX });
+            }
+            prop_assert!(site.names.contains(&name));
+            prop_assert_eq!(site.newest.unwrap().serial, 9);
+        }
+
+        #[test]
+        fn a_name_is_read_as_it_is_written(serial in 1..=u64::MAX, map: u8, checksum: u32) {
             let name = BackupName::new(serial, lineage(map), Checksum(checksum), UNIX_EPOCH);
             prop_assert_eq!(BackupName::parse(&name.to_string()), Some(name));
         }
@@ -366,21 +507,12 @@ mod tests {
     #[test]
     fn the_last_intact_backup_of_a_lost_map_is_held_with_the_damaged_ones_after_it() {
         let names = (1..=4).map(|serial| format!("{serial:05}_2027-01-0{serial}T0317Z.ndjson"));
-        let damaged = Damaged([3, 4].into());
-        let catalog = Catalog::new(names.collect(), &damaged, lineage(1));
+        let contents = Contents { damaged: [3, 4].into(), ..Contents::default() };
+        let site =
+            Site { names: names.collect(), contents, map: map_of("shop", 1), ..Site::new(true) };
+        let catalog = site.catalog();
 
         let held = catalog.held();
         assert_eq!(Vec::from_iter(held.iter().map(|backup| backup.serial)), [2, 3, 4]);
-    }
-
-    #[test]
-    fn a_users_own_files_are_never_touched() {
-        let names =
-            ["notes.ndjson", "notes.settled", "x_1Z.ndjson", "1_my_own_copy_Z.ndjson", ".site"];
-        let none = Damaged::default();
-        let catalog = Catalog::new(names.map(str::to_owned).into(), &none, lineage(1));
-
-        assert_eq!(catalog.rotate(NonZeroUsize::new(1)), []);
-        assert_eq!(catalog.next_serial(), 1);
     }
 }

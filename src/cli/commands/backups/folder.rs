@@ -1,14 +1,18 @@
 //! The folder of the backups on disk: lists it, checks its files, and carries out steps.
 
-use super::catalog::{Catalog, Files, Step};
+use super::catalog::{Catalog, PresentMap, Step};
+use super::inventory::Files;
+use super::label::Label;
 use super::name::{BackupName, Checksum};
+use crate::cli::client::ApiClient;
+use crate::cli::commands::export::Export;
 use crate::cli::error::{CommandError, CommandResult, failed};
 use crate::core::store::Lineage;
 use crate::sys::folder;
 use md5::{Digest, Md5};
 use rustix::process::geteuid;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -19,7 +23,9 @@ pub struct Folder<'a> {
     pub path: &'a Path,
     /// A Job that is started by hand may run beside the scheduled one, and would take its number.
     _lock: File,
+    present_map: PresentMap,
     conditions: RefCell<BTreeMap<BackupName, Condition>>,
+    labels: RefCell<BTreeMap<BackupName, Option<Label>>>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -68,21 +74,50 @@ impl Tally {
 }
 
 impl<'a> Folder<'a> {
-    /// Waits for any other run in the folder to end.
-    pub fn open(path: &'a Path) -> CommandResult<Self> {
+    /// Waits for any other run in the folder to end, and then asks the sidecar which map it has.
+    pub fn open(path: &'a Path, client: &ApiClient<'_>) -> CommandResult<Self> {
         let unopened =
             |error| failed(format!("cannot open the folder {path:?}: {}", explain(&error)));
         let lock = File::open(path).map_err(unopened)?;
         lock.lock().map_err(unopened)?;
-        Ok(Self { path, _lock: lock, conditions: RefCell::default() })
+
+        let stats = client.get("/stats")?.require_success()?;
+        let present_map = PresentMap {
+            group: stats.stat("cluster").ok_or_else(|| failed("/stats lacks cluster"))?.to_owned(),
+            lineage: stats.stat("lineage").and_then(Lineage::parse).unwrap_or_default(),
+        };
+        Ok(Self {
+            path,
+            _lock: lock,
+            present_map,
+            conditions: RefCell::default(),
+            labels: RefCell::default(),
+        })
     }
 
-    pub fn catalog(&self, present_map: Lineage) -> CommandResult<Catalog<'_>> {
-        let unlisted = |error| failed(format!("cannot list {:?}: {}", self.path, explain(&error)));
-        let entries = fs::read_dir(self.path).map_err(unlisted)?;
+    /// Fails if the export is not of the map by which this run has judged the backups.
+    pub fn require_present_map(&self, export: &Export<'_>) -> CommandResult {
+        if export.map().lineage == self.present_map.lineage {
+            return Ok(());
+        }
+        Err(failed("the map was lost or has merged during this run: run the command again"))
+    }
 
-        let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-        Ok(Catalog::new(names.collect::<io::Result<_>>().map_err(unlisted)?, self, present_map))
+    pub fn catalog(&self) -> CommandResult<Catalog<'_>> {
+        let unlisted = |error| failed(format!("cannot list {:?}: {}", self.path, explain(&error)));
+        Ok(Catalog::new(self.file_names().map_err(unlisted)?, self, &self.present_map))
+    }
+
+    /// No run makes a folder, so one is the user's whatever its name.
+    fn file_names(&self) -> io::Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for entry in fs::read_dir(self.path)? {
+            let entry = entry?;
+            if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                names.insert(entry.file_name().to_string_lossy().into_owned());
+            }
+        }
+        Ok(names)
     }
 
     pub fn path_of(&self, backup: &BackupName) -> PathBuf {
@@ -92,6 +127,11 @@ impl<'a> Folder<'a> {
     pub fn condition(&self, backup: &BackupName) -> Condition {
         let mut conditions = self.conditions.borrow_mut();
         conditions.entry(backup.clone()).or_insert_with(|| self.examine(backup)).clone()
+    }
+
+    /// Spares the reading of a file that this run has just written.
+    pub fn note_as_intact(&self, backup: BackupName, keys: usize) {
+        self.conditions.borrow_mut().insert(backup, Condition::Intact { keys });
     }
 
     fn examine(&self, backup: &BackupName) -> Condition {
@@ -126,6 +166,12 @@ impl<'a> Folder<'a> {
 impl Files for Folder<'_> {
     fn is_intact(&self, backup: &BackupName) -> bool {
         matches!(self.condition(backup), Condition::Intact { .. })
+    }
+
+    fn label(&self, backup: &BackupName) -> Option<Label> {
+        let mut labels = self.labels.borrow_mut();
+        let read = || Label::of_file(&self.path_of(backup));
+        labels.entry(backup.clone()).or_insert_with(read).clone()
     }
 }
 

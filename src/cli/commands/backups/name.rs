@@ -1,10 +1,14 @@
 //! The names in a folder of backups.
 
-use crate::core::store::Lineage;
+use crate::core::store::{Lineage, parse_hex};
 use std::fmt;
 use std::time::SystemTime;
 
 const EXTENSION: &str = ".ndjson";
+
+/// A lower number is padded with zeros.
+const SERIAL_DIGITS: usize = 5;
+const CHECKSUM_DIGITS: usize = 8;
 
 /// `SERIAL_LINEAGE_CHECKSUM_TIME.ndjson`, or `SERIAL_TIME.ndjson` as 0.10.0 wrote it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -35,25 +39,50 @@ impl BackupName {
         let time = humantime::format_rfc3339_seconds(time).to_string().replace(':', "");
         let minute = &time[.."2027-01-31T0317".len()];
 
-        let text = format!("{serial:05}_{lineage}_{:08x}_{minute}Z{EXTENSION}", checksum.0);
+        let parts = format!("{serial:0SERIAL_DIGITS$}_{lineage}_{:0CHECKSUM_DIGITS$x}", checksum.0);
+        let text = format!("{parts}_{minute}Z{EXTENSION}");
         Self { serial, text, lineage, checksum: Some(checksum) }
     }
 
-    /// `None` for any other file, which is never touched.
+    /// `None` unless a release can have written this very name. No other file is ever touched.
     pub fn parse(text: &str) -> Option<Self> {
-        let stem = text.strip_suffix(EXTENSION)?.strip_suffix('Z')?;
-        let parts: Vec<_> = stem.split('_').collect();
+        let (parts, time) = text.strip_suffix(EXTENSION)?.rsplit_once('_')?;
+        readable_time(time)?;
 
-        let (serial, lineage, checksum) = match parts[..] {
-            [serial, _time] => (serial, Lineage::UNNAMED, None),
-            [serial, lineage, _time] => (serial, Lineage::parse(lineage)?, None),
-            [serial, lineage, checksum, _time] => {
-                let checksum = Checksum(u32::from_str_radix(checksum, 16).ok()?);
-                (serial, Lineage::parse(lineage)?, Some(checksum))
+        let (digits, lineage, checksum) = match Vec::from_iter(parts.split('_'))[..] {
+            // With more digits, this is more likely a user's file whose name begins with a date.
+            [digits] if digits.len() == SERIAL_DIGITS => (digits, Lineage::UNNAMED, None),
+            [digits, lineage] => (digits, Lineage::parse(lineage)?, None),
+            [digits, lineage, checksum] => {
+                let checksum = Checksum(parse_hex(checksum, CHECKSUM_DIGITS)? as u32);
+                (digits, Lineage::parse(lineage)?, Some(checksum))
             }
             _ => return None,
         };
-        Some(Self { serial: serial.parse().ok()?, text: text.to_owned(), lineage, checksum })
+
+        let serial = digits.parse().ok()?;
+        let is_as_written = serial > 0 && format!("{serial:0SERIAL_DIGITS$}") == digits;
+        is_as_written.then(|| Self { serial, text: text.to_owned(), lineage, checksum })
+    }
+
+    /// The backup that a file was before it got another ending, or something before its name.
+    pub fn within(text: &str) -> Option<Self> {
+        let is_digit = |sign: char| sign.is_ascii_digit();
+        let digits = text.match_indices(is_digit).map(|(index, _)| index);
+
+        digits.filter(|&start| !text[..start].ends_with(is_digit)).find_map(|start| {
+            let (stem, _) = text[start..].split_once('Z')?;
+            let backup = Self::parse(&format!("{stem}Z{EXTENSION}"))?;
+
+            // A number and a time could be a part of any name.
+            (start == 0 || backup.checksum.is_some()).then_some(backup)
+        })
+    }
+
+    /// When the backup was made, by the clock of that machine.
+    pub fn date(&self) -> String {
+        let time = self.text.trim_suffix(EXTENSION).rsplit('_').next();
+        time.and_then(readable_time).expect("a backup's name ends with a time")
     }
 
     /// Whether the user means this backup, by its number or by its whole name.
@@ -66,6 +95,15 @@ impl BackupName {
     }
 }
 
+/// Turns `2027-01-31T0317Z` into `2027-01-31 03:17 UTC`; `None` for anything but such a time.
+fn readable_time(time: &str) -> Option<String> {
+    let (day, clock) = time.strip_suffix('Z')?.split_once('T')?;
+    let (hour, minute) = clock.split_at_checked(2).filter(|_| clock.len() == "0317".len())?;
+
+    humantime::parse_rfc3339(&format!("{day}T{hour}:{minute}:00Z")).ok()?;
+    Some(format!("{day} {hour}:{minute} UTC"))
+}
+
 impl fmt::Display for BackupName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
@@ -75,7 +113,12 @@ impl fmt::Display for BackupName {
 impl Marker {
     pub const ALL: [Self; 2] = [Self::Settled, Self::Differs];
 
-    pub fn suffix(self) -> &'static str {
+    /// The backup beside which a file of this name is a marker.
+    pub fn backup_of(name: &str) -> Option<BackupName> {
+        Self::ALL.iter().find_map(|marker| BackupName::parse(name.strip_suffix(marker.suffix())?))
+    }
+
+    fn suffix(self) -> &'static str {
         match self {
             Self::Settled => ".settled",
             Self::Differs => ".differs",

@@ -1,12 +1,11 @@
-//! Saves the map as the next backup of a folder, and says which backups are held afterwards.
+//! Saves the map as the next backup of a folder.
 
+use super::account::say;
 use super::folder::{Folder, Tally, unwritable};
-use super::name::{BackupName, Marker};
+use super::name::BackupName;
 use crate::cli::commands::atomic_file::AtomicFile;
 use crate::cli::commands::export::{Defaults, Export};
 use crate::cli::error::CommandResult;
-use crate::cli::output::print;
-use crate::core::store::Lineage;
 use crate::sys::clock;
 use std::io::ErrorKind;
 
@@ -21,11 +20,17 @@ pub enum Saving {
 }
 
 pub fn save(export: &Export<'_>, folder: &Folder<'_>) -> CommandResult<Saving> {
+    let catalog = folder.catalog()?;
+    let mut label = Some(catalog.next_label());
+
     let mut file = AtomicFile::create_in(folder.path);
     let mut tally = Tally::default();
 
     // The export outlasts a failed write, since only a complete one may make room for itself.
     export.write_file("", Defaults::LeftOut, &mut |line| {
+        let labelled = label.take().map(|label| label.add_to(line));
+        let line = labelled.as_deref().unwrap_or(line);
+
         tally.add(line);
         if let Ok(Err(error)) = file.as_mut().map(|file| file.write(line)) {
             file = Err(error);
@@ -37,12 +42,12 @@ pub fn save(export: &Export<'_>, folder: &Folder<'_>) -> CommandResult<Saving> {
     }
 
     let lineage = export.map().lineage;
-    let serial = folder.catalog(lineage)?.next_serial();
-    let name = BackupName::new(serial, lineage, tally.checksum(), clock::now());
+    let name = BackupName::new(catalog.next_serial(), lineage, tally.checksum(), clock::now());
 
     match file.and_then(|file| file.commit(&folder.path_of(&name))) {
         Ok(()) => {
             say(&format!("saved {} keys as {name}", tally.lines));
+            folder.note_as_intact(name, tally.lines);
             Ok(Saving::Done)
         }
         Err(error) if matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
@@ -50,25 +55,4 @@ pub fn save(export: &Export<'_>, folder: &Folder<'_>) -> CommandResult<Saving> {
         }
         Err(error) => Err(unwritable(&error)),
     }
-}
-
-/// examples/in_every_cluster.sh looks for "the map was lost".
-pub fn name_held_backups(folder: &Folder<'_>, present_map: Lineage) -> CommandResult {
-    let catalog = folder.catalog(present_map)?;
-    for backup in catalog.held() {
-        let cure = format!("run backup with --give-up {}", backup.serial);
-        if catalog.has(backup, Marker::Settled) {
-            say(&format!(
-                "{backup} stays for the values that were not restored: to let it go, {cure}"
-            ));
-        } else {
-            say(&format!("the map was lost after {backup}: restore it, or {cure}"));
-        }
-    }
-    Ok(())
-}
-
-/// Prints a line of the run's account. The run must not end halfway if that cannot be written.
-pub fn say(line: &str) {
-    let _ = print(format!("{line}\n").as_bytes());
 }

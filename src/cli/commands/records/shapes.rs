@@ -8,6 +8,7 @@
 
 use super::wrappers::{WRAPPER_WARNING, has_wrapper};
 use crate::api::json_input::Json;
+use crate::cli::commands::backups::label::{GROUP_MEMBER, PREVIOUS_MEMBER};
 use crate::cli::commands::export::{FIRST_MARK, LAST_MARK};
 use crate::cli::error::CommandResult;
 use crate::core::store::Timestamp;
@@ -25,9 +26,7 @@ const NOT_CONSUL_RECORD: &str = concat!(
 );
 
 /// The members of each kind of record that are imported, or that say nothing about its value.
-const OWN_MEMBERS: [&str; 9] =
-    ["key", "value", "ttl", "ttlMs", "expiresMs", "modifiedMs", "default", FIRST_MARK, LAST_MARK];
-const RESPONSE_MEMBERS: [&str; 12] = [
+const OWN_MEMBERS: [&str; 11] = [
     "key",
     "value",
     "ttl",
@@ -37,10 +36,10 @@ const RESPONSE_MEMBERS: [&str; 12] = [
     "default",
     FIRST_MARK,
     LAST_MARK,
-    "version",
-    "pod",
-    "origin",
+    GROUP_MEMBER,
+    PREVIOUS_MEMBER,
 ];
+const FURTHER_RESPONSE_MEMBERS: [&str; 3] = ["version", "pod", "origin"];
 const CONSUL_MEMBERS: [&str; 3] = ["key", "value", "flags"];
 const ETCD_MEMBERS: [&str; 6] =
     ["key", "value", "lease", "version", "create_revision", "mod_revision"];
@@ -161,13 +160,12 @@ fn is_etcd_response(document: Json<'_>) -> bool {
 }
 
 fn read_record(json: Json<'_>, format: InputFormat, visit: VisitExtracted<'_>) -> CommandResult {
-    let (parsed, expected): (_, &[&str]) = match format {
-        InputFormat::Consul => (parse_consul_record(json), &CONSUL_MEMBERS),
-        InputFormat::Etcd => (parse_etcd_record(json), &ETCD_MEMBERS),
-        _ if is_sidecar_response(json) => (parse_own_record(json), &RESPONSE_MEMBERS),
-        _ => (parse_own_record(json), &OWN_MEMBERS),
+    let parsed = match format {
+        InputFormat::Consul => parse_consul_record(json),
+        InputFormat::Etcd => parse_etcd_record(json),
+        InputFormat::Unspecified | InputFormat::Object => parse_own_record(json),
     };
-    let (record, warning) = match parsed {
+    let ParsedRecord { record, warning, is_read_whole } = match parsed {
         Ok(parsed) => parsed,
         Err(mistake) => return visit(json, Extracted::Mistake(mistake)),
     };
@@ -175,8 +173,19 @@ fn read_record(json: Json<'_>, format: InputFormat, visit: VisitExtracted<'_>) -
     if let Some(warning) = warning {
         visit(json, Extracted::Warning(warning))?;
     }
-    name_ignored_members(json, expected, visit)?;
+    if !is_read_whole {
+        name_ignored_members(json, &expected_members(json, format), visit)?;
+    }
     visit(json, Extracted::Record(record))
+}
+
+fn expected_members(record: Json<'_>, format: InputFormat) -> Vec<&'static str> {
+    match format {
+        InputFormat::Consul => CONSUL_MEMBERS.into(),
+        InputFormat::Etcd => ETCD_MEMBERS.into(),
+        _ if is_sidecar_response(record) => [&OWN_MEMBERS[..], &FURTHER_RESPONSE_MEMBERS].concat(),
+        _ => OWN_MEMBERS.into(),
+    }
 }
 
 /// Other stores have a `version` too. A sidecar adds the time of the write, or marks a default.
@@ -323,11 +332,16 @@ fn check_member(quoted_name: &str, value: Json<'_>) -> Result<(), String> {
     Ok(())
 }
 
-type ParsedRecord = (Record, Option<Warning>);
+struct ParsedRecord {
+    record: Record,
+    warning: Option<Warning>,
+    /// Whether it is known that no member was ignored, which spares a second look at them all.
+    is_read_whole: bool,
+}
 
 /// A line of `export`, or of a sidecar's NDJSON response.
 fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
-    let ([key, value, ttl, ttl_ms, expires_ms, modified_ms, default, first, last], other_name) =
+    let ([key, value, ttl, ttl_ms, expires_ms, modified_ms, default, first, last, ..], other_name) =
         json.members_and_other(OWN_MEMBERS);
     let lacks = |name| format!("is not {RECORD}, as export prints it: it has no {name}");
     let key = key.ok_or_else(|| lacks("key"))?;
@@ -347,7 +361,11 @@ fn parse_own_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
     let warning = other_name.and_then(|_| warning_for_base64(json));
     let warning = warning.or_else(|| has_wrapper(value).then_some(WRAPPER_WARNING));
     let warning = warning.or_else(|| warning_for_default(default));
-    Ok((record, warning.map(Warning::from)))
+    Ok(ParsedRecord {
+        record,
+        warning: warning.map(Warning::from),
+        is_read_whole: other_name.is_none(),
+    })
 }
 
 /// The records of other stores may use the name for something else, and their values still count.
@@ -416,7 +434,7 @@ fn parse_consul_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
     let record = Record::new(key, base64_value(value)?);
     let has_flags = flags.is_some_and(|flags| flags.text() != "0");
     let warning = has_flags.then_some("ignoring Consul's flags".into());
-    Ok((record, warning))
+    Ok(ParsedRecord { record, warning, is_read_whole: false })
 }
 
 fn parse_etcd_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
@@ -433,7 +451,7 @@ fn parse_etcd_record(json: Json<'_>) -> Result<ParsedRecord, Mistake> {
         key.ok_or("has a key that is not UTF-8 in base64: get only the keys that are text")?;
     let record = Record::new(key, base64_value(value)?);
     let warning = lease.map(|_| "ignoring a lease: the key expires only with --ttl".into());
-    Ok((record, warning))
+    Ok(ParsedRecord { record, warning, is_read_whole: false })
 }
 
 /// Consul and etcd write a value as base64, and may leave out one that is empty.

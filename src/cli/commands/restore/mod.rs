@@ -7,8 +7,8 @@
 //! 2. [`plan`] reads the whole input, and finds the keys to write.
 //! 3. [`apply`] writes them, unless this is a dry run.
 //!
-//! [`mod@file`] takes those steps for one input. For a folder, [`folder`] first chooses the backup, and
-//! afterwards settles it.
+//! [`mod@file`] takes those steps for one input. For a folder, [`choice`] first names the backup, and
+//! [`folder`] settles it afterwards.
 
 mod options;
 mod memory;
@@ -18,6 +18,7 @@ mod differences;
 mod plan;
 mod apply;
 mod file;
+mod choice;
 mod folder;
 
 pub use self::plan::has_keys_that_the_map_lacks;

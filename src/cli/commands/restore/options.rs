@@ -31,6 +31,7 @@ pub enum Lifetimes {
     Lasting,
     /// `--with-ttl`.
     Any,
+    Expiring,
 }
 
 impl<'a> Options<'a> {

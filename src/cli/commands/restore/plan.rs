@@ -33,7 +33,7 @@ impl Plan {
     ) -> CommandResult<Self> {
         let free_bytes = match options.lifetimes {
             Lifetimes::Lasting => map.free_lasting_bytes,
-            Lifetimes::Any => map.free_bytes,
+            Lifetimes::Any | Lifetimes::Expiring => map.free_bytes,
         };
 
         let mut planner = Planner::new(client, options, free_bytes)?;
@@ -151,11 +151,14 @@ impl Destination for Planner<'_> {
     fn take(&mut self, items: Vec<Item>, report: &mut Report) -> CommandResult {
         let mut wanted = Vec::new();
         for item in &items {
-            if item.ttl.is_some() && self.options.lifetimes == Lifetimes::Lasting {
-                self.forget(&item.key);
-                report.expiring += 1;
-            } else if check_value_length(item, self.max_value_bytes, report) {
-                wanted.push(item);
+            match (item.ttl, self.options.lifetimes) {
+                (Some(_), Lifetimes::Lasting) => {
+                    self.forget(&item.key);
+                    report.expiring += 1;
+                }
+                (None, Lifetimes::Expiring) => self.skip(&item.key),
+                _ if check_value_length(item, self.max_value_bytes, report) => wanted.push(item),
+                _ => {}
             }
         }
 
