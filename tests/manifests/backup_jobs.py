@@ -1,11 +1,10 @@
 """Runs the containers of deploy/backup's two Jobs as processes, against real sidecars, through losses and failures.
 
 Usage: tests/manifests/backup_jobs.py BINARY    Needs PyYAML, kubectl and rclone.
-The last line is the verdict: "backup jobs: N passed, N failed". tests/node/command_line/backups.rs has the volumes that need root.
+The last line is the verdict: "backup jobs: N passed, N failed". tests/node/command_line/backups has the rules of the two commands.
 """
 
 import collections
-import concurrent.futures
 import contextlib
 import json
 import os
@@ -109,10 +108,6 @@ class Site:
         """Returns the numbers of the backups that the log names as restored."""
         return sorted(int(it) for it in re.findall(r": restoring (\d+)_", log_of(self.try_to_restore(*options, **variables))))
 
-    def date_newest_backup(self, time):
-        newest = self.file_of(self.serials()[-1])
-        newest.rename(self.volume / re.sub("[^_]*Z", time, newest.name))
-
     def check_harmless_failure(self, text, words, job, *options, **variables):
         before = self.files(), self.map()
         check_failure(text, words, job(*options, **variables))
@@ -137,203 +132,37 @@ def in_new_site(test):
     return with_site
 
 
-# --- rotation ---
+# --- the Jobs ---
 
 
-def test_the_newest_backups_are_kept_whatever_the_clock_says(site):
+def test_the_variables_of_the_backups_job_reach_the_command(site):
     site.put(price=1)
-    log = site.back_up()
-    [name] = site.files()
-    same("a run names its file", log.splitlines()[-1], f"saved 1 keys as {name}")
-    same("which only its owner can read", (site.volume / name).stat().st_mode & 0o777, 0o600)
-    same("and whose name has the lineage", name.split("_")[1], site.pod.request("GET", "/problems").headers["Lineage"])
-    same("and the checksum", name.split("_")[2], run("md5sum", site.volume / name)[:8])
-
-    site.back_up()
-    site.date_newest_backup("2099-01-01T0000Z")
-    site.back_up(13)
-    site.date_newest_backup("1970-01-01T0000Z")
-    site.back_up()
-    same("of 16 backups, the newest 14 are kept", site.serials(), list(range(3, 17)))
-
-    for leftover in [".new-killed", ".gossip-sidecar-0123", "00001_2027-01-01T0317Z.ndjson.differs", "notes.ndjson"]:
-        (site.volume / leftover).touch()
-    site.back_up()
-    same("what killed runs have left is removed, and a user's file stays", site.files()[14:], ["notes.ndjson"])
-    same("beside the backups", len(site.serials()), 14)
-
-
-def test_runs_at_the_same_time_take_numbers_of_their_own(site):
-    site.put(**{f"page-{number}": "x" * 500_000 for number in range(4)})
-
-    def back_up(_):
-        return run(BINARY, "backup", site.volume, "--server", f"{site.pod.ip}:4747")
-
-    with concurrent.futures.ThreadPoolExecutor(6) as pool:
-        list(pool.map(back_up, range(6)))
-    same("six runs leave six backups", site.serials(), list(range(1, 7)))
-
-
-def test_no_value_of_keep_loses_a_backup_by_mistake(site):
-    site.put(price=1)
-    site.back_up(2)
-
-    for keep in ["0", "00", "09", "99999999999999999999999"]:
-        before = site.serials()
-        site.back_up(KEEP=keep)
-        same(f"KEEP={keep} keeps all of {len(before)} backups", site.serials()[:-1], before)
-
-    for keep in ["", "many", "-1", "1.5", "2 days", "1\n"]:
-        before = site.serials()
-        check_failure(f"KEEP={keep!r}", "set it to a number", site.try_to_back_up(KEEP=keep))
-        same("but saves its backup, and removes none", site.serials()[:-1], before)
-
-    site.back_up(KEEP="1")
-    same("KEEP=1 keeps the new one", site.serials(), [13])
-
-
-def test_leading_zeros_do_not_make_a_number_octal(site):
-    for night in range(1, 13):
-        site.put(night=night)
-        site.back_up(KEEP="010")
-    same("KEEP=010 keeps ten", site.serials(), list(range(3, 13)))
+    site.back_up(15)
+    same("the Job keeps 14 backups", site.serials(), list(range(2, 16)))
+    check_failure("an empty KEEP", "set it to a number", site.try_to_back_up(KEEP=""))
 
     site.lose_map()
     site.put(session="bob")
-    log = site.back_up()
-    check(log.endswith("run backup with --give-up 12\n"), "a run names the lost map's number", log)
-    same("a number chooses its backup, with or without zeros", [site.restore(BACKUP=it) for it in ["10", "00012"]], [[10], [12]])
-
-
-# --- losses ---
-
-
-def test_a_restore_undoes_nothing_since_the_loss(site):
-    site.put(price=1, flag="on", coupon="valid")
-    site.pod.put("old-session", "ann", "ttl=1h")
-    site.back_up(2)
-
-    site.lose_map()
-    site.put(flag="off", session="bob")
-    site.pod.request("DELETE", "/map/coupon")
-    log = site.back_up(3, KEEP="2")
-    same("the last backup from before a loss outlasts the rotation", site.serials(), [2, 4, 5])
-    check(re.search("lost after 00002_.*--give-up 2$", log), "and each run says so", log)
-
-    log = log_of(site.try_to_restore(KEEP="2"))
-    same("the restore lists all backups", re.findall(r"backup (\d): \S+ has (\d) keys", log), [("2", "4"), ("4", "2"), ("5", "2")])
-    same("the lasting keys are back, and nothing is undone", site.map(), {"price": "1", "flag": "off", "session": "bob"})
-    same("it makes a backup, and removes none", site.serials(), [2, 4, 5, 6])
-
-    site.check_harmless_failure("a second restore", "no lost map is left.*add --backup", site.try_to_restore)
-    site.back_up(KEEP="2", GIVE_UP="2")
-    same("once it is given up, the backup rotates, and leaves no marker", (site.serials(), len(site.files())), ([6, 7], 2))
-
-
-def test_a_loss_is_known_without_a_backup_since(site):
-    site.put(price=1)
-    site.back_up()
-
-    site.lose_map()
-    site.check_harmless_failure("the backup of an empty map", "map is empty: restore it", site.try_to_back_up)
-    same("the restore takes the last backup", site.restore(), [1])
-
-    site.lose_map()
-    same("after a second loss at once, it takes the one that the first restore has made", site.restore(), [2])
-    same("which has the keys", site.map(), {"price": "1"})
-
     site.back_up(KEEP="1")
-    same("the restored backups rotate, and leave no marker", (site.serials(), len(site.files())), ([4], 1))
+    same("KEEP=1 leaves the new backup, and that of the lost map", site.serials(), [16, 17])
+    site.back_up(KEEP="1", GIVE_UP="all")
+    same("GIVE_UP lets that go", site.serials(), [18])
 
 
-def test_two_losses_in_a_row_are_restored_together(site):
-    site.put(price=1, flag="on")
-    site.back_up()
-    site.lose_map()
-    site.put(flag="off", order=7)
-    site.back_up(2, KEEP="1")
-    site.lose_map()
-    site.put(session="bob")
-    site.back_up(2, KEEP="1")
-
-    same("the restore takes the last backup of each lost map", site.restore(), [1, 3])
-    same("and the later one wins", site.map(), {"price": "1", "flag": "off", "order": "7", "session": "bob"})
-
-    site.back_up(KEEP="1")
-    same("so the earlier one is held for its other value", site.serials(), [1, 7])
-
-
-def test_a_restore_without_a_loss_needs_a_number(site):
-    site.check_harmless_failure("a restore without a backup", "there is no backup: restore an uploaded one", site.try_to_restore)
+def test_two_losses_in_a_row_take_two_jobs(site):
     site.put(price=1)
     site.pod.put("session", "ann", "ttl=1h")
     site.back_up()
-    site.check_harmless_failure("a restore without a loss", "add --backup with a number", site.try_to_restore)
-
-    site.put(price=2)
+    site.lose_map()
+    site.put(order=7)
     site.back_up()
     site.lose_map()
-    for wrong in ["3", "0", ".*", "../backup"]:
-        site.check_harmless_failure(f"BACKUP={wrong}", "add --backup with a number", site.try_to_restore, BACKUP=wrong)
 
-    same("a number chooses an earlier backup", (site.restore(BACKUP="1"), site.map()), ([1], {"price": "1"}))
-    same("and so does a name", site.restore(BACKUP=site.files()[0], OPTION="--with-ttl"), [1])
-    same("the option reaches the command", site.map(), {"price": "1", "session": "ann"})
-    same("the last backup from before the loss still waits", site.restore(), [2])
+    same("the Job takes the last backup before the latest loss", (site.restore(), site.map()), ([2], {"order": "7"}))
+    site.check_harmless_failure("the same Job again", "the map was lost after 00001_.*--backup 1", site.try_to_restore)
 
-
-def test_a_lost_map_can_be_given_up(site):
-    for night in range(3):
-        site.lose_map()
-        site.put(night=night)
-        site.back_up(KEEP="1")
-
-    site.back_up(KEEP="1", GIVE_UP="many")
-    same("a wrong GIVE_UP gives up nothing", site.serials(), [1, 2, 4])
-    site.back_up(KEEP="1", GIVE_UP="2")
-    same("a number gives up one map", site.serials(), [1, 5])
-    site.back_up(KEEP="2", GIVE_UP="all")
-    same("and `all` the others", site.serials(), [5, 6])
-
-    site.lose_map()
-    same("which does not touch a later loss", site.restore(), [6])
-
-
-def test_every_lost_map_is_kept_however_many_there_are(site):
-    for night in range(10):
-        site.lose_map()
-        site.put(night=night)
-        site.back_up(KEEP="2")
-    same("the last backup of each map is kept", site.serials(), list(range(1, 11)))
-
-    site.back_up(KEEP="2", GIVE_UP="all")
-    same("once they are given up, the rotation is the usual one", site.serials(), [10, 11])
-
-
-def test_a_map_that_returns_makes_up_for_no_loss(site):
-    snapshot = site.top / "map"
-    site.lose_map(SNAPSHOT_FILE=str(snapshot))
-    site.put(price=1)
-    until("the first save", snapshot.exists, site.pod.log)
-    shutil.copy(snapshot, site.top / "old-map")
-
-    site.put(coupon="valid")
-    site.back_up()
-    first_lineage = site.file_of(1).name.split("_")[1]
-
-    site.lose_map()
-    site.put(order=42)
-    site.back_up()
-
-    site.lose_map(SNAPSHOT_FILE=str(site.top / "old-map"))
-    site.put(price=2)
-    site.back_up(2, KEEP="1")
-    same("an old snapshot brings back the first lineage", site.file_of(4).name.split("_")[1], first_lineage)
-    same("its earlier backup is held, and that of the map in between", site.serials(), [1, 2, 4])
-
-    site.back_up(2, KEEP="1", GIVE_UP="2")
-    same("also once the map in between is given up", site.serials(), [1, 6])
-    same("and a restore brings its keys", (site.restore(), site.map()), ([1], {"coupon": "valid", "price": "2"}))
+    same("BACKUP chooses the older one", site.restore(BACKUP="1", OPTION="--with-ttl"), [1])
+    same("and OPTION reaches the command", site.map(), {"order": "7", "price": "1", "session": "ann"})
 
 
 def test_a_sidecar_that_has_lost_its_group_gives_up_nothing(site):
@@ -342,90 +171,6 @@ def test_a_sidecar_that_has_lost_its_group_gives_up_nothing(site):
 
     alone = {"SERVICE_DNS_NAME": new_ip(), "READY_TIMEOUT": "1s"}
     site.check_harmless_failure("a run with such a sidecar", "incomplete", site.try_to_back_up, guest=alone, GIVE_UP="all")
-
-
-def test_only_a_whole_restore_settles_a_backup(site):
-    site.put(**{"flags/a": "on", "price": 1})
-    site.back_up()
-    site.lose_map()
-
-    files = site.files()
-    log = log_of(site.try_to_restore(OPTION="--dry-run"))
-    same("a dry run names the keys, and writes none", (log.splitlines()[:2], site.map()), (["flags/a", "price"], {}))
-
-    site.restore("--prefix", "flags/")
-    same("a prefix selects keys, and neither run changes the folder", (site.map(), site.files()), ({"flags/a": "on"}, files))
-    same("so the next restore takes the same backup", (site.restore(), len(site.map())), ([1], 2))
-
-
-def test_values_that_a_restore_has_left_stay_in_their_backup(site):
-    site.put(**{"settings/a": "tuned", "settings/b": "factory", "price": 1})
-    site.back_up()
-    site.lose_map()
-    site.put(**{"settings/a": "factory", "settings/b": "factory"})
-
-    log = log_of(site.try_to_restore())
-    same("the restore names the key that differs, and no other", re.findall(r'"(settings/\w)"', log), ["settings/a"])
-
-    log += site.back_up(3, KEEP="1")
-    check(site.serials() == [1, 5] and "was lost" not in log, "the backup is held, but not as that of a lost map", log)
-    site.check_harmless_failure("another restore", "no lost map is left", site.try_to_restore)
-
-    [options] = re.findall("run restore with (.*), first with --dry-run", log)
-    site.restore(*options.replace("'", "").split())
-    same("the command that it names takes the backup's value", site.map()["settings/a"], "tuned")
-
-    site.back_up(KEEP="1", GIVE_UP="1")
-    same("once it is given up, the backup goes with its markers", (site.serials(), len(site.files())), ([6], 1))
-
-
-def test_a_map_of_nothing_but_keys_that_expire_is_restored_on_request(site):
-    site.pod.put("sessions/ann", "in", "ttl=1h")
-    site.pod.put("bans/eve", "spam", "ttl=30d")
-    site.back_up()
-    site.lose_map()
-
-    log = log_of(site.try_to_restore())
-    check("--with-ttl --prefix" in log and "was lost" not in log and site.map() == {}, "the restore succeeds without a key", log)
-    same("and no pod says that the map began empty", site.pod.request("GET", "/problems").headers["Started-Empty"], None)
-
-    site.restore("--with-ttl", "--prefix", "bans/")
-    same("a second run brings the bans without the sessions", site.map(), {"bans/eve": "spam"})
-
-
-def test_a_damaged_backup_is_not_restored_and_the_one_before_is_kept(site):
-    damages = {
-        "cut at a line's end": lambda text: text.splitlines(keepends=True)[0],
-        "cut within a line": lambda text: text[:-5],
-        "emptied": lambda _: "",
-        "changed": lambda text: text.replace("valid", "vapid"),
-    }
-    site.put(price=1, coupon="valid")
-
-    for name, damage in damages.items():
-        site.back_up(2, KEEP="2", GIVE_UP="all")
-        intact, damaged = site.serials()
-        site.file_of(damaged).write_text(damage(site.file_of(damaged).read_text()))
-
-        site.lose_map()
-        site.put(session="bob")
-        site.back_up(KEEP="1")
-        same(f"if the last backup was {name}, the one before is held too", site.serials()[:-1], [intact, damaged])
-
-        site.check_harmless_failure("its restore", "is damaged: .*add --backup", site.try_to_restore)
-        site.restore(BACKUP=str(intact))
-        same("the one before brings the keys", site.map(), {"coupon": "valid", "price": "1", "session": "bob"})
-
-
-def test_a_file_without_a_checksum_must_end_with_a_whole_line(site):
-    line = '{"key":"price","value":"1"}\n'
-    for serial, text in enumerate([line, line, line[:-5], ""], 1):
-        (site.volume / f"{serial:05}_2027-01-0{serial}T0317Z.ndjson").write_text(text)
-
-    site.put(session="bob")
-    site.back_up(KEEP="1")
-    same("of the files of 0.10.0, the last whole one is held", site.serials(), [2, 3, 4, 5])
-    same("and can be restored", (site.restore(BACKUP="2"), site.map()["price"]), ([2], "1"))
 
 
 def test_the_manuals_commands_undo_a_mistake(site):
@@ -476,9 +221,6 @@ def test_a_restore_fits_the_groups_limits(site):
     check(site.map() == large, "keys and values beyond the default limits come back")
 
 
-# --- failures, and the steps that their messages name ---
-
-
 def test_an_empty_or_incomplete_export_is_no_backup(site):
     site.check_harmless_failure("the backup of an empty map", "write a key", site.try_to_back_up)
     site.put(**{f"page-{number}": "x" * 500_000 for number in range(4)})
@@ -491,33 +233,6 @@ def test_an_empty_or_incomplete_export_is_no_backup(site):
     site.check_harmless_failure("a backup that is too small", "incomplete", site.try_to_back_up, guest=cramped)
     site.back_up(guest=cramped | {"MAX_STORE_BYTES": "4MiB", "READY_TIMEOUT": "2m"})
     same("with a higher limit it succeeds", site.serials(), [1, 2])
-
-
-def test_a_restore_that_does_not_fit_waits_for_a_larger_map(site):
-    site.put(**{f"page-{number}": "x" * 500_000 for number in range(4)})
-    site.back_up()
-
-    site.lose_map(MAX_STORE_BYTES="1MiB")
-    site.check_harmless_failure("a restore into a smaller map", "MAX_STORE_BYTES", site.try_to_restore)
-    site.lose_map()
-    same("with a higher limit it succeeds", (site.restore(), len(site.map())), ([1], 4))
-
-
-def test_a_group_that_may_lack_keys_is_restored_only_by_force(site):
-    site.put(price=1)
-    site.back_up()
-
-    absent_ip = new_ip()
-    site.lose_map(SERVICE_DNS_NAME=absent_ip, READY_TIMEOUT="1s")
-    check_failure("a restore while the map may be out of reach", "add --force", site.try_to_restore())
-    same("and writes nothing", site.pod.status("GET", "/map/price"), 404)
-
-    check_failure("the backup after a forced restore", "once that has ended, run restore again", site.try_to_restore(OPTION="--force"))
-    same("but the keys are back", site.pod.get("/map/price"), b"1")
-
-    with Sidecar(BINARY, absent_ip, GROUP):
-        until("the problem to end", lambda: b"keys_missing" not in site.pod.get("/problems"), site.pod.log)
-        same("once the problem has ended, the Job succeeds", site.restore(), [1])
 
 
 # --- uploads ---

@@ -1,7 +1,6 @@
 //! `backup FOLDER` and `restore FOLDER` on volumes that are full, read-only, or somebody else's.
-//! tests/manifests/backup_jobs.py has the cases that need no root.
 
-use super::stdout;
+use crate::command_line::stdout;
 use crate::support::{KIB, Node, Scratch, binary_path, clean_command, skip};
 
 /// Mounts a volume of `$2` at `$1`, in which `back_up` and `restore` work for `$server`.
@@ -61,6 +60,20 @@ fn host_a_full_volume_is_cured_for_good_by_the_number_that_the_run_names() {
     assert_run(&lines[6], "enlarge it or its quota, or set KEEP=2,", "[1] 1 2 3 4 5 6");
     assert!(lines[7..].iter().all(|line| line.contains("[0]")), "{lines:?}");
     assert_run(&lines[10], "saved 2 keys", "[0] 9 10");
+}
+
+#[test]
+#[ignore = "needs root; run by ./test.sh host"]
+fn host_a_full_volume_does_not_cost_the_last_intact_backup() {
+    let script = r#"
+        back_up
+        back_up
+        echo damage >>"$(ls 00002_*)"
+        back_up --keep 1
+    "#;
+    let Some(lines) = on_volume("252k", &[map_with_page()], script) else { return };
+
+    assert_run(&lines[2], "enlarge it or its quota, and run", "[1] 1 2");
 }
 
 #[test]
