@@ -29,25 +29,21 @@ pub fn restore(client: &ApiClient<'_>, options: &Options<'_>, path: &Path) -> Co
     let run = Run { client, options, folder, catalog };
 
     run.list_backups();
-    match choose(options, catalog).inspect_err(|_| run.name_held_backups(catalog))? {
-        Choice::Backup(backup) => run.restore(backup)?,
-        Choice::ExpiringKeysOf(backup) => {
-            reassure(&format!("{backup} is settled, so only its keys with a ttl are taken"));
-            let options = &Options { lifetimes: Lifetimes::Expiring, ..options.clone() };
-            Run { options, ..run }.restore(backup)?;
-        }
-        Choice::NewestThatDiffers => run.look_before_undo()?,
-    }
+    let outcome = run.restore_chosen_backup();
 
-    let catalog = &folder.catalog()?;
-    if options.restores_whole_backup() && !catalog.of_lost_maps().is_empty() {
+    let afterwards = &folder.catalog()?;
+    let has_settled = outcome.is_ok() && options.restores_whole_backup();
+    if has_settled && !afterwards.of_lost_maps().is_empty() {
         say(
             "not every lost map is restored yet, since a run takes only one; the next also brings \
              back the keys that were deleted after its loss",
         );
     }
-    run.name_held_backups(catalog);
-    Ok(())
+
+    // The output of a dry run has only keys.
+    let print = if options.is_dry_run { note } else { say };
+    describe_held_backups(folder, afterwards).iter().for_each(|line| print(line));
+    outcome
 }
 
 impl Run<'_> {
@@ -75,9 +71,16 @@ impl Run<'_> {
         }
     }
 
-    fn name_held_backups(&self, catalog: &Catalog<'_>) {
-        let print = if self.options.is_dry_run { note } else { say };
-        describe_held_backups(self.folder, catalog).iter().for_each(|line| print(line));
+    fn restore_chosen_backup(&self) -> CommandResult {
+        match choose(self.options, self.catalog)? {
+            Choice::Backup(backup) => self.restore(backup),
+            Choice::ExpiringKeysOf(backup) => {
+                reassure(&format!("{backup} is settled, so only its keys with a ttl are taken"));
+                let options = &Options { lifetimes: Lifetimes::Expiring, ..self.options.clone() };
+                Run { options, ..*self }.restore(backup)
+            }
+            Choice::NewestThatDiffers => self.look_before_undo(),
+        }
     }
 
     fn restore(&self, backup: &BackupName) -> CommandResult {

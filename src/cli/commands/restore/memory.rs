@@ -13,11 +13,18 @@ const MEASURE_EVERY_BYTES: u64 = 1024 * 1024;
 pub struct Memory {
     /// How much may still be taken before the next measurement.
     allowance_bytes: u64,
+    /// What is still free, but will be needed.
+    reserved_bytes: u64,
 }
 
 impl Memory {
     pub fn new() -> Self {
-        Self { allowance_bytes: MEASURE_EVERY_BYTES }
+        Self { allowance_bytes: MEASURE_EVERY_BYTES, reserved_bytes: 0 }
+    }
+
+    pub fn reserve(&mut self, bytes: u64) {
+        self.reserved_bytes += bytes;
+        self.allowance_bytes = self.allowance_bytes.saturating_sub(bytes);
     }
 
     /// Returns whether the container has room for these bytes, which then count as taken.
@@ -25,7 +32,7 @@ impl Memory {
         let bytes = bytes as u64;
         if bytes > self.allowance_bytes {
             let free_bytes = Container::find().map_or(u64::MAX, |found| found.available_bytes());
-            let spare_bytes = free_bytes.saturating_sub(MARGIN_BYTES);
+            let spare_bytes = free_bytes.saturating_sub(MARGIN_BYTES + self.reserved_bytes);
             self.allowance_bytes = spare_bytes.min(bytes.max(MEASURE_EVERY_BYTES));
         }
 

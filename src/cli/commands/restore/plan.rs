@@ -114,6 +114,14 @@ impl<'a> Planner<'a> {
         })
     }
 
+    fn add(&mut self, item: &Item, found: Found) -> CommandResult {
+        // A tombstone is an entry already.
+        if self.options.mode == Mode::Undo && found == Found::Nothing {
+            self.writes.reserve_for_new_entry();
+        }
+        self.writes.add(item, self.room_bytes)
+    }
+
     /// An earlier line for the key is out of date. Returns whether that one was to be written.
     fn forget(&mut self, key: &str) -> bool {
         self.differences.remove(key);
@@ -137,7 +145,7 @@ impl<'a> Planner<'a> {
         for (item, found) in items.iter().zip(findings.of_keys) {
             let is_replaced = is_undo && !is_in_map(item, found);
             if found == Found::Nothing || is_replaced {
-                self.writes.add(item, self.room_bytes)?;
+                self.add(item, found)?;
             } else {
                 self.forget(&item.key);
                 leave_alone(item, found, report, &mut self.differences);
@@ -167,7 +175,7 @@ impl Destination for Planner<'_> {
         send(self.client, Request::Ask, wanted, report, &mut |items, response, _| {
             for (item, found) in items.iter().zip(Findings::parse(response, items.len())?.of_keys) {
                 if found == Found::Nothing {
-                    self.writes.add(item, self.room_bytes)?;
+                    self.add(item, found)?;
                 } else {
                     known.push(*item);
                 }

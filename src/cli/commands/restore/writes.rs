@@ -29,7 +29,7 @@ pub struct Writes {
 }
 
 /// What is held of each item.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Contents {
     Key,
     KeyAndValue,
@@ -78,11 +78,11 @@ impl Writes {
 
         if let Ok(stack) = &mut self.held {
             if self.added_bytes > max_bytes {
-                self.held = Err(Overflow::BeyondMap);
+                self.let_go(Overflow::BeyondMap);
             } else if self.memory.claim(census_bytes + ItemStack::memory_for(item, value)) {
                 stack.push(item, value);
             } else {
-                self.held = Err(Overflow::BeyondContainer);
+                self.let_go(Overflow::BeyondContainer);
             }
         }
 
@@ -93,6 +93,19 @@ impl Writes {
         }
         self.census.put_with(item, item.position);
         Ok(())
+    }
+
+    fn let_go(&mut self, why: Overflow) {
+        self.held = Err(why);
+        self.memory = Memory::new();
+    }
+
+    /// A new entry takes more memory in the map than its item frees here, and may be written while
+    /// the values that replace others are still held.
+    pub fn reserve_for_new_entry(&mut self) {
+        if self.held.is_ok() && self.contents == Contents::KeyAndValue {
+            self.memory.reserve(ENTRY_OVERHEAD_BYTES);
+        }
     }
 
     /// Returns whether the key was to be written.

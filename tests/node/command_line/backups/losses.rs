@@ -73,6 +73,8 @@ fn two_losses_in_a_row_take_two_commands_and_each_run_says_so() {
     assert_eq!(reported_losses(&repetition), [left]);
     assert_eq!(reported_losses(&site.run("backup --keep 1")), [left]);
     assert!(site.run("restore --backup 2 --dry-run").contains(left));
+    let mistaken = site.assert_harmless_failure("restore --backup 4 --prefix price", "no key");
+    assert_eq!(reported_losses(&mistaken), [left]);
 
     let second_run = site.run("restore --backup 2");
     assert!(
