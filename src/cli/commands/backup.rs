@@ -1,7 +1,6 @@
 //! `backup FOLDER`: saves the map, and then removes the backups that are no longer needed.
 
-use super::backups::account::{describe_held_backups, say};
-use super::backups::catalog::Catalog;
+use super::backups::account::{GROUP, describe_held_backups, say};
 use super::backups::folder::Folder;
 use super::backups::name::BackupName;
 use super::backups::saving::{Saving, save};
@@ -25,7 +24,7 @@ struct Run<'a> {
     export: Export<'a>,
     /// How many backups stay beside the held ones; `None` for all.
     keep: Option<NonZeroUsize>,
-    /// `--give-up`: the number or the name of a backup, or `all`.
+    /// `--give-up`: the number or the name of a backup, `all`, or another group.
     given_up: Option<String>,
 }
 
@@ -67,10 +66,17 @@ impl Run<'_> {
         let Some(wanted) = self.given_up.as_deref() else { return Ok(()) };
 
         let catalog = self.folder.catalog()?;
+        if let Some(group) = self.given_up_group() {
+            if !catalog.inventory.of_other_groups.contains_key(group) {
+                note(&format!("nothing was given up, because no other group is named {group:?}"));
+            }
+            return Ok(());
+        }
+
         let mut given_up = catalog.held();
         given_up.retain(|backup| wanted == "all" || backup.is_meant_by(wanted));
 
-        if given_up.is_empty() && wanted != "all" && self.given_up_group(&catalog).is_none() {
+        if given_up.is_empty() && wanted != "all" {
             note(&format!("nothing was given up, because no backup {wanted:?} is held"));
         }
         for backup in given_up {
@@ -80,15 +86,9 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Another group is given up by the number of its newest backup. While the group lives, that
-    /// number changes, so a `GIVE_UP` that somebody has forgotten does it no harm.
-    fn given_up_group<'c>(
-        &self,
-        catalog: &'c Catalog<'_>,
-    ) -> Option<(&'c String, &'c Vec<BackupName>)> {
-        let wanted = self.given_up.as_deref()?;
-        let mut groups = catalog.inventory.of_other_groups.iter();
-        groups.find(|(_, backups)| backups.last().is_some_and(|newest| newest.is_meant_by(wanted)))
+    /// Its backups go with the rotation, so that they stay if our map is empty.
+    fn given_up_group(&self) -> Option<&str> {
+        self.given_up.as_deref()?.strip_prefix(GROUP)
     }
 
     fn save(&self) -> CommandResult {
@@ -111,7 +111,9 @@ impl Run<'_> {
         let catalog = self.folder.catalog()?;
         self.folder.carry_out(catalog.rotate(self.keep))?;
 
-        if let Some((group, backups)) = self.given_up_group(&catalog) {
+        if let Some(group) = self.given_up_group()
+            && let Some(backups) = catalog.inventory.of_other_groups.get(group)
+        {
             self.folder.carry_out(catalog.remove(backups.iter()))?;
             say(&format!("removed the backups of the group {group}, which was given up"));
         }

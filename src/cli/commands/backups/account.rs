@@ -2,8 +2,13 @@
 
 use super::catalog::Catalog;
 use super::folder::{Condition, Folder};
+use super::inventory::Renamed;
 use super::name::{BackupName, Marker};
 use crate::cli::output::print;
+
+/// In `--give-up`, this comes before the name of another group. A number must not mean a group, since
+/// a command can go to the wrong sidecar.
+pub const GROUP: &str = "group:";
 
 /// The lost maps come last, the newest first.
 pub fn describe_held_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) -> Vec<String> {
@@ -11,8 +16,11 @@ pub fn describe_held_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) -> Vec<
 
     for (group, backups) in &catalog.inventory.of_other_groups {
         lines.extend(backups.last().map(|newest| {
-            let cure = give_up(newest);
-            format!("the backups of the group {group} stay: if that is gone for good, {cure}")
+            format!(
+                "the backups of the group {group} stay: if this group had that name, run restore \
+                 with --backup {}; if nobody needs them, run backup with --give-up {GROUP}{group}",
+                newest.serial
+            )
         }));
     }
 
@@ -20,6 +28,16 @@ pub fn describe_held_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) -> Vec<
         let cure = give_up(backup);
         lines.push(format!(
             "{backup} stays for the values that were not restored: to let it go, {cure}"
+        ));
+    }
+
+    let renamed = catalog.renamed_since(catalog.before_latest_loss());
+    if let Some(Renamed { file_name, backup }) = renamed
+        && backup.lineage != catalog.present_map.lineage
+    {
+        lines.push(format!(
+            "{file_name:?} may be the last backup of a lost map: to restore it, unpack or rename it \
+             to {backup}"
         ));
     }
 
@@ -31,7 +49,7 @@ pub fn describe_held_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) -> Vec<
 /// examples/in_every_cluster.sh looks for "the map was lost".
 fn describe_loss(folder: &Folder<'_>, backup: &BackupName) -> String {
     let state = if folder.condition(backup) == Condition::Damaged {
-        "which is damaged:".to_owned()
+        "which is damaged: if it was edited, run restore FILE; to let it go,".to_owned()
     } else {
         format!("and is left to restore: run restore with --backup {}, or", backup.serial)
     };

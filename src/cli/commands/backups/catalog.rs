@@ -3,7 +3,7 @@
 //! All of it is a pure function of the names in the folder, the present map, the backups' labels, and
 //! which files are intact. A decision is a list of [`Step`]s, in an order that is safe to break off.
 
-use super::inventory::{Files, Inventory};
+use super::inventory::{Files, Inventory, Renamed};
 use super::label::Label;
 use super::name::{BackupName, Marker};
 use crate::cli::commands::atomic_file::is_unfinished;
@@ -52,30 +52,53 @@ impl<'a> Catalog<'a> {
     }
 
     pub fn next_label(&self) -> Label {
-        let previous_serial = self.backups().last().map_or(0, |newest| newest.serial);
-        Label { group: self.present_map.group.clone(), previous_serial }
+        Label { group: self.present_map.group.clone(), last_loss_after: self.last_loss_after() }
     }
 
     pub fn has(&self, backup: &BackupName, marker: Marker) -> bool {
         self.names.contains(&backup.with(marker))
     }
 
-    /// Whether another map came after the backup at this index. A gap among the backups shows that
-    /// even if the other map's files are gone: the rotation leaves one only after a held backup.
+    /// Whether another map came after the backup at this index, even if that map's files are gone.
     fn ends_a_map(&self, index: usize) -> bool {
         let backup = &self.backups()[index];
         let Some(next) = self.backups().get(index + 1) else {
             return self.present_map.lineage != backup.lineage;
         };
 
-        let before_next = self.files.label(next).map_or(next.serial - 1, |it| it.previous_serial);
-        next.lineage != backup.lineage || before_next > backup.serial
+        let is_loss_between = match self.loss_noted_by(next) {
+            Some(serial) => serial >= backup.serial,
+            // The rotation of one group leaves a gap in the numbers only after a held backup.
+            None => next.serial - backup.serial > 1 && self.inventory.of_other_groups.is_empty(),
+        };
+        is_loss_between || next.lineage != backup.lineage
     }
 
-    /// The last backup before the latest loss, settled or not.
+    /// A number that damage has made too high must not be handed on from backup to backup.
+    fn loss_noted_by(&self, backup: &BackupName) -> Option<u64> {
+        let serial = self.files.label(backup)?.last_loss_after;
+        (serial < backup.serial).then_some(serial)
+    }
+
+    /// The number of the last backup before the latest loss, which may be gone; 0 without a loss.
+    fn last_loss_after(&self) -> u64 {
+        let noted = self.backups().iter().filter_map(|backup| self.loss_noted_by(backup));
+        let seen = (0..self.backups().len()).rfind(|&index| self.ends_a_map(index));
+        noted.chain(seen.map(|index| self.backups()[index].serial)).max().unwrap_or(0)
+    }
+
+    /// The last backup before the latest loss, settled or not. `None` also once it has rotated away.
     pub fn before_latest_loss(&self) -> Option<&BackupName> {
-        let index = (0..self.backups().len()).rfind(|&index| self.ends_a_map(index))?;
-        Some(&self.backups()[index])
+        let serial = self.last_loss_after();
+        let is_it =
+            |&index: &usize| self.backups()[index].serial == serial && self.ends_a_map(index);
+        (0..self.backups().len()).rfind(is_it).map(|index| &self.backups()[index])
+    }
+
+    /// The newest file that was renamed, unless it is older than this backup.
+    pub fn renamed_since(&self, backup: Option<&BackupName>) -> Option<&Renamed> {
+        let newest = self.inventory.renamed.last();
+        newest.filter(|it| backup.is_none_or(|backup| it.backup.serial >= backup.serial))
     }
 
     /// The damaged backups whose group no other backup names. The damage may be in that name.
@@ -229,7 +252,7 @@ mod tests {
             "[^/]{1,40}",
             r"\.(gossip-sidecar|new)-([0-9a-f]{0,15}|[0-9a-f]{17,20}|[A-F]{16}|[a-z.]{1,15})",
             r"[0-9]{1,10}_(|[0-9a-f]{12}_)[0-9T-]{0,12}Z\.ndjson(|\.settled|\.differs)",
-            r"(\+[0-9]{4}|[0-9]{1,4}|[0-9]{6,10}|00000)_2026-12-01T0317Z\.ndjson(|\.settled)",
+            r"(\+[0-9]{4}|[0-9]{1,4}|[0-9]{6,10}|00000)_(|[0-9a-f]{12}_)2026-12-01T0317Z\.ndjson(|\.settled)",
             r"00001_([a-z]{1,11}|[A-F]{12}|0{12}_[0-9a-f]{1,7}|0{12}_\+0{7})_2026-12-01T0317Z\.ndjson",
             r"00001_2026-(13-01T0317|12-32T0317|12-01T2417|12-01T031700|12-01T03:17)Z\.ndjson",
         ]
@@ -274,6 +297,8 @@ mod tests {
         /// The restored backups that have other values, until they are given up.
         differing: BTreeSet<BackupName>,
         settled: BTreeSet<BackupName>,
+        /// The last backup after which one of another map was made.
+        before_latest_loss: Option<BackupName>,
     }
 
     impl Site {
@@ -336,9 +361,11 @@ mod tests {
             assert!(self.newest.as_ref().is_none_or(|newest| newest.serial < new.serial));
 
             let previous = self.newest.replace(new);
-            let is_lost =
-                |it: &BackupName| it.lineage != self.map.lineage && !self.settled.contains(it);
-            self.of_lost_maps.extend(previous.filter(is_lost));
+            let Some(lost) = previous.filter(|it| it.lineage != self.map.lineage) else { return };
+            if !self.settled.contains(&lost) {
+                self.of_lost_maps.insert(lost.clone());
+            }
+            self.before_latest_loss = Some(lost);
         }
 
         fn rotate(&mut self, keep: usize, steps_left: &mut usize) {
@@ -459,6 +486,11 @@ mod tests {
             let catalog = site.catalog();
             let reported = BTreeSet::from_iter(catalog.of_lost_maps().into_iter().cloned());
             prop_assert_eq!(&reported, &site.of_lost_maps);
+
+            if !is_unlabelled {
+                let is_there = |backup: &&BackupName| site.names.contains(&backup.to_string());
+                prop_assert_eq!(catalog.before_latest_loss(), site.before_latest_loss.as_ref().filter(is_there));
+            }
 
             let held = catalog.held();
             let mut older = catalog.backups().iter().rev().skip(keep);

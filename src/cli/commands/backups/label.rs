@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 pub const GROUP_MEMBER: &str = "backupOf";
-pub const PREVIOUS_MEMBER: &str = "previousBackup";
+pub const LOSS_MEMBER: &str = "lastLossAfter";
 
 /// Enough for the longest name of a group, and the largest number.
 const MAX_LABEL_BYTES: usize = 512;
@@ -19,16 +19,16 @@ const MAX_LABEL_BYTES: usize = 512;
 pub struct Label {
     /// The sidecar's `CLUSTER`.
     pub group: String,
-    /// The number of that group's backup before this one, or 0. The groups in a folder share the
-    /// numbers, so a gap alone does not show that a backup of this group is gone.
-    pub previous_serial: u64,
+    /// The number of that group's last backup before its latest loss, or 0. So that loss stays known
+    /// when its backup has rotated away.
+    pub last_loss_after: u64,
 }
 
 impl Label {
     pub fn add_to(&self, first_line: &[u8]) -> Vec<u8> {
         let group = json::quoted(&self.group);
-        let previous = self.previous_serial;
-        let members = format!(",\"{GROUP_MEMBER}\":{group},\"{PREVIOUS_MEMBER}\":{previous}}}\n");
+        let serial = self.last_loss_after;
+        let members = format!(",\"{GROUP_MEMBER}\":{group},\"{LOSS_MEMBER}\":{serial}}}\n");
 
         let record = first_line.strip_suffix(b"}\n").expect("a line of an export is an object");
         [record, members.as_bytes()].concat()
@@ -51,10 +51,10 @@ impl Label {
         let start = line.rfind(&format!(",\"{GROUP_MEMBER}\":"))?;
         let object = line[start..].replacen(',', "{", 1);
 
-        let [group, previous] = Json::parse(&object).ok()?.members([GROUP_MEMBER, PREVIOUS_MEMBER]);
+        let [group, serial] = Json::parse(&object).ok()?.members([GROUP_MEMBER, LOSS_MEMBER]);
         Some(Self {
             group: group?.string().filter(|group| is_cluster_name(group))?,
-            previous_serial: previous?.text().parse().ok()?,
+            last_loss_after: serial?.text().parse().ok()?,
         })
     }
 }

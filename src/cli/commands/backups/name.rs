@@ -10,7 +10,8 @@ const EXTENSION: &str = ".ndjson";
 const SERIAL_DIGITS: usize = 5;
 const CHECKSUM_DIGITS: usize = 8;
 
-/// `SERIAL_LINEAGE_CHECKSUM_TIME.ndjson`, or `SERIAL_TIME.ndjson` as 0.10.0 wrote it.
+/// `SERIAL_LINEAGE_CHECKSUM_TIME.ndjson`, or an earlier form without the checksum, or without the
+/// lineage too.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct BackupName {
     /// Only this orders the backups, since the clock may be wrong.
@@ -50,8 +51,7 @@ impl BackupName {
         readable_time(time)?;
 
         let (digits, lineage, checksum) = match Vec::from_iter(parts.split('_'))[..] {
-            // With more digits, this is more likely a user's file whose name begins with a date.
-            [digits] if digits.len() == SERIAL_DIGITS => (digits, Lineage::UNNAMED, None),
+            [digits] => (digits, Lineage::UNNAMED, None),
             [digits, lineage] => (digits, Lineage::parse(lineage)?, None),
             [digits, lineage, checksum] => {
                 let checksum = Checksum(parse_hex(checksum, CHECKSUM_DIGITS)? as u32);
@@ -59,6 +59,11 @@ impl BackupName {
             }
             _ => return None,
         };
+
+        // A long number without a checksum is more likely the date in the name of a user's file.
+        if checksum.is_none() && digits.len() > SERIAL_DIGITS {
+            return None;
+        }
 
         let serial = digits.parse().ok()?;
         let is_as_written = serial > 0 && format!("{serial:0SERIAL_DIGITS$}") == digits;

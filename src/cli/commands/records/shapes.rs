@@ -8,7 +8,7 @@
 
 use super::wrappers::{WRAPPER_WARNING, has_wrapper};
 use crate::api::json_input::Json;
-use crate::cli::commands::backups::label::{GROUP_MEMBER, PREVIOUS_MEMBER};
+use crate::cli::commands::backups::label::{GROUP_MEMBER, LOSS_MEMBER};
 use crate::cli::commands::export::{FIRST_MARK, LAST_MARK};
 use crate::cli::error::CommandResult;
 use crate::core::store::Timestamp;
@@ -37,7 +37,7 @@ const OWN_MEMBERS: [&str; 11] = [
     FIRST_MARK,
     LAST_MARK,
     GROUP_MEMBER,
-    PREVIOUS_MEMBER,
+    LOSS_MEMBER,
 ];
 const FURTHER_RESPONSE_MEMBERS: [&str; 3] = ["version", "pod", "origin"];
 const CONSUL_MEMBERS: [&str; 3] = ["key", "value", "flags"];

@@ -75,12 +75,12 @@ fn choose_by_latest_loss<'c>(
 
 /// Fails if a newer file may be the right backup, although it is not among ours.
 pub fn require_no_doubt_after(chosen: Option<&BackupName>, catalog: &Catalog<'_>) -> CommandResult {
-    let is_newer = |other: &BackupName| chosen.is_none_or(|chosen| other.serial >= chosen.serial);
-
-    if let Some(renamed) = catalog.inventory.renamed.iter().rfind(|it| is_newer(&it.backup)) {
+    if let Some(renamed) = catalog.renamed_since(chosen) {
         return Err(refuse_renamed(renamed));
     }
-    if let Some(backup) = catalog.of_doubtful_groups().find(|it| is_newer(it)) {
+
+    let is_newer = |other: &&BackupName| chosen.is_none_or(|chosen| *other > chosen);
+    if let Some(backup) = catalog.of_doubtful_groups().find(is_newer) {
         return Err(refuse_damaged(backup));
     }
     Ok(())

@@ -32,18 +32,17 @@ pub fn restore(client: &ApiClient<'_>, options: &Options<'_>, path: &Path) -> Co
     let outcome = run.restore_chosen_backup();
 
     let afterwards = &folder.catalog()?;
-    let has_settled = outcome.is_ok() && options.restores_whole_backup();
-    if has_settled && !afterwards.of_lost_maps().is_empty() {
-        say(
-            "not every lost map is restored yet, since a run takes only one; the next also brings \
-             back the keys that were deleted after its loss",
-        );
-    }
 
     // The output of a dry run has only keys.
     let print = if options.is_dry_run { note } else { say };
     describe_held_backups(folder, afterwards).iter().for_each(|line| print(line));
-    outcome
+    outcome?;
+
+    // A container's log may end with either stream, so standard error says it too.
+    if options.restores_whole_backup() && !afterwards.of_lost_maps().is_empty() {
+        note("another lost map is left; restoring it can bring back keys that were deleted since");
+    }
+    Ok(())
 }
 
 impl Run<'_> {

@@ -104,7 +104,7 @@ fn a_restore_stops_at_a_newer_backup_that_has_another_name() {
         site.run("restore --backup 1 --dry-run");
 
         site.put("session=bob");
-        site.run("backup --keep 1");
+        assert!(site.run("backup --keep 1").contains(&format!("{other_name:?} may be the last")));
         fs::rename(site.path(&other_name), site.path(&name)).unwrap();
         assert_eq!(site.serials(), [1, 2, 3]);
 

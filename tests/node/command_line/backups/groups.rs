@@ -67,13 +67,18 @@ fn a_renamed_group_takes_the_old_ones_backup_by_number_and_then_gives_that_group
 
     let new = old.neighbour("store");
     let said = new.assert_harmless_failure("restore", "no backup of the group store");
-    assert!(said.contains("if that is gone for good, run backup with --give-up 2"), "{said}");
-    new.assert_harmless_failure("backup --give-up 2", "the map is empty");
+    assert!(said.contains("with --backup 2;") && said.contains("--give-up group:shop"), "{said}");
+    new.assert_harmless_failure("backup --give-up group:shop", "the map is empty");
 
     new.run("restore --backup 2");
     assert_eq!(new.map(), "price=1");
-    new.run("backup --give-up 2");
-    assert_eq!(new.serials(), [3, 4]);
+    for mistake in ["2", "group:store", "group:"] {
+        assert!(new.run(&format!("backup --give-up {mistake}")).contains("nothing was given up"));
+    }
+    assert_eq!(new.serials(), [1, 2, 3, 4, 5, 6]);
+
+    new.run("backup --keep 2 --give-up group:shop");
+    assert_eq!(new.serials(), [6, 7]);
 }
 
 #[test]
@@ -81,22 +86,25 @@ fn a_backup_without_a_name_is_ours_unless_another_group_has_its_map() {
     let mut shop = Site::new();
     let staging = shop.neighbour("staging");
 
-    for (serial, site, value) in [(1, &shop, "live"), (2, &staging, "sandbox")] {
+    for (serial, site, value) in
+        [(1, &shop, "old"), (2, &staging, "sandbox"), (3, &shop, "live"), (4, &staging, "sandbox")]
+    {
         let name = format!("{serial:05}_{}_2027-01-01T0317Z.ndjson", site.node.stats()["lineage"]);
         fs::write(site.path(&name), line("payments", value)).unwrap();
     }
     staging.put("payments=sandbox");
     staging.run("backup");
+    shop.assert_harmless_failure("restore", "no lost map is left");
 
     shop.lose_map();
-    assert_eq!(shop.restored_by("restore"), 1);
+    assert_eq!(shop.restored_by("restore"), 3);
     assert_eq!(shop.map(), "payments=live");
 }
 
 #[test]
 fn the_name_is_found_behind_any_first_value() {
     let mut shop = Site::new();
-    shop.node.write("a", "\0".repeat(100_000) + r#","backupOf":"staging","previousBackup":0}"#);
+    shop.node.write("a", "\0".repeat(100_000) + r#","backupOf":"staging","lastLossAfter":0}"#);
     shop.repeat(2, "backup");
 
     shop.neighbour("staging").assert_harmless_failure("restore", "no backup of the group staging");

@@ -58,8 +58,8 @@ fn two_losses_in_a_row_take_two_commands_and_each_run_says_so() {
 
     let first_run = site.run("restore");
     assert_eq!(site.map(), "flag=off order=7");
-    let [.., plainly, left] = Vec::from_iter(first_run.lines())[..] else { panic!("{first_run}") };
-    assert!(plainly.starts_with("not every lost map is restored"), "{first_run}");
+    let left = first_run.lines().last().unwrap();
+    assert!(first_run.contains("another lost map is left"), "{first_run}");
 
     let name = site.name_of(2);
     let day = &name.rsplit_once('_').unwrap().1[.."2027-01-31".len()];
@@ -73,7 +73,7 @@ fn two_losses_in_a_row_take_two_commands_and_each_run_says_so() {
     assert_eq!(reported_losses(&repetition), [left]);
     assert_eq!(reported_losses(&site.run("backup --keep 1")), [left]);
     assert!(site.run("restore --backup 2 --dry-run").contains(left));
-    let mistaken = site.assert_harmless_failure("restore --backup 4 --prefix price", "no key");
+    let mistaken = site.assert_harmless_failure("restore --backup 6 --prefix price", "no key");
     assert_eq!(reported_losses(&mistaken), [left]);
 
     let second_run = site.run("restore --backup 2");
@@ -105,6 +105,10 @@ fn a_key_that_was_revoked_after_an_earlier_loss_stays_away() {
 
         site.lose_map();
         assert_eq!(reported_losses(&site.run("restore")).len(), 1);
+        site.assert_harmless_failure("restore", "the latest loss is settled");
+
+        site.repeat(2, "backup --keep 1");
+        assert_eq!(site.serials().len(), 2, "the backup of the latest loss has not rotated");
         site.assert_harmless_failure("restore", "the latest loss is settled");
         assert_eq!(site.map(), "api-keys/kept=valid");
     }
@@ -179,7 +183,8 @@ fn a_map_that_returns_makes_up_for_no_loss() {
 
     site.repeat(2, "backup --keep 1 --give-up 2");
     assert_eq!(site.serials(), [1, 6]);
-    assert_eq!(site.restored_by("restore"), 1);
+    site.assert_harmless_failure("restore", "the map was lost after 00001_");
+    site.run("restore --backup 1");
     assert_eq!(site.map(), "coupon=valid price=2");
 }
 
