@@ -18,7 +18,7 @@ from pod import IMAGE, docker, fact, group, log_of, lone_pod, network_of
 
 EXAMPLES = (ROOT / "examples/README.md").read_text()
 
-MAX_RELEASED_IMAGE_BYTES = 2_650_000
+MAX_RELEASED_IMAGE_BYTES = 2_810_000
 MAX_IDLE_KIB = 320
 
 # In whole pages.

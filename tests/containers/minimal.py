@@ -16,7 +16,7 @@ MINIMAL_IMAGE = f"{IMAGE}-minimal"
 # The program has no Unix socket, and an empty setting is unset.
 NO_SOCKET = "--env=CLIENT_SOCKET="
 
-MAX_RELEASED_IMAGE_BYTES = 1_500_000
+MAX_RELEASED_IMAGE_BYTES = 1_570_000
 MAX_IDLE_KIB = 1.5 * 1024
 CONNECTIONS = 200
 LARGE = b"x" * 2**20

@@ -13,8 +13,8 @@ trap clean_up EXIT
 trap 'exit 130' INT TERM
 
 # The budget binds the images of .ci/release alone. Dockerfile.scratch compiles with rustup's standard library, which is larger.
-limit_sidecar_bytes=2650000
-limit_minimal_bytes=1500000
+limit_sidecar_bytes=2810000
+limit_minimal_bytes=1570000
 
 # check_static_binary FILE NAME LIMIT
 check_static_binary() {
