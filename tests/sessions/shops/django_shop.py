@@ -57,6 +57,8 @@ urlpatterns = [path("<name>", page)]
 
 if sys.argv[1:] == ["migrate"]:
     management.call_command("migrate", verbosity=0)
-    auth.get_user_model().objects.create_user("ann")
+
+    # A session holds a hash of the password's field. `create_user` would fill that at random, and no stored session could open.
+    auth.get_user_model().objects.create(username="ann")
 else:
     serve(wsgi.get_wsgi_application())
