@@ -1,105 +1,134 @@
-"""The Jobs of a release and the new commands take turns in one folder of backups, and the release's patches for those Jobs either keep
-their effect, or fail.
+"""A released binary and a new one take turns in one folder of backups. Each goes on with what the other has left there.
 
-Usage: tests/released/backups.py RELEASED-BINARY NEW-BINARY RELEASED-SOURCE    Needs PyYAML, and kubectl or kustomize.
-The last line is the verdict: "backups: N passed, N failed".
+Each command talks to a sidecar of the other binary, as it can during a roll-out.
+
+Usage: tests/released/backups.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "backups: N passed, N failed".
 """
 
-import os
-import re
-import sys
-import tempfile
-import textwrap
-from pathlib import Path
+import contextlib
+import json
 
-import yaml
-from harness import ROOT, commands
-from harness.manifests import kustomize, layer, objects_in, pod_of, try_to_kustomize
-from harness.pages import block
-from harness.report import check, same, suite
-from pair import NEW, OLD
-from sidecar import FILES, Sidecar
+from harness import commands
+from harness.report import same, suite
+from pair import TURNS
+from sidecar import FILES, Sidecar, serials_in
 
-SOURCE = Path(sys.argv[3]).resolve()
-POD = {"POD": "pod", "MY_NODE_NAME": "node", "MY_POD_NAMESPACE": "shop", "CLUSTER": "my-shop", "PATH": os.environ["PATH"]}
-FOLDER = FILES / "backups"
-FOLDER.mkdir()
+# What the Jobs of deploy/backup tell their containers.
+GROUP = {"CLUSTER": "my-shop", "MY_POD_NAMESPACE": "shop"}
+JOB = GROUP | {"MY_NODE_NAME": "node"}
+
+# The first record of a backup and the last have further members, and must be restored like any other.
+KEYS = {"a-first": "1", "flags/sale": "on", "price": "9,99 €", "z-last": "2"}
 
 
-def run_released_job(index, node, **variables):
-    """0 is the backup's Job, and 1 the restore's."""
-    cronjob = objects_in((SOURCE / "deploy/backup/backup.yaml").read_text())[1 + index]
-    spec = pod_of(cronjob["spec"]["jobTemplate"])["spec"]
-    scratch = tempfile.mkdtemp(dir=FILES)
+class Site:
+    """A folder of backups, and a map that one binary serves and the other backs up."""
 
-    log = ""
-    for container in spec["initContainers"][1:] + spec["containers"]:
-        words = container.get("command", [OLD]) + container["args"]
-        words = [it.replace("/var/tmp", scratch).replace("127.0.0.1:4747", f"{node.ip}:8081").replace("$(OPTION)", "--") for it in words]
-        env = {it["name"]: it.get("value") for it in container.get("env", [])} | POD | variables
-        log += commands.run(*words, cwd=FOLDER, env=env)
-    return log
+    def __init__(self, folder, binary, node):
+        self.folder = folder
+        self.binary = binary
+        self.node = node
+
+    def ask(self, *words):
+        return commands.run(self.binary, *words, "--server", f"{self.node.ip}:8081", env=JOB)
+
+    def run(self, command, *options):
+        """Returns how many lost maps the command reports. It must succeed."""
+        lines = self.ask(command, self.folder, *options).splitlines()
+        return sum(line.startswith("the map was lost") for line in lines)
+
+    def put(self, keys):
+        for key, value in keys.items():
+            self.node.put(key, value)
+
+    def map(self):
+        return {record["key"]: record["value"] for record in map(json.loads, self.ask("export").splitlines())}
+
+    def serials(self, suffix="ndjson"):
+        return serials_in(self.folder, suffix)
 
 
-def run_command(node, *words):
-    return commands.run(NEW, *words, FOLDER, "--server", f"{node.ip}:8081", env=POD)
-
-
-def serials():
-    return sorted(int(it.name.partition("_")[0]) for it in FOLDER.glob("*.ndjson"))
-
-
-def take_turns():
-    with Sidecar(NEW, 1) as node:
+@contextlib.contextmanager
+def new_map(folder, binary, sidecar_binary):
+    with Sidecar(sidecar_binary, 1, GROUP | {"DRAIN_TIMEOUT": "0s"}) as node:
         node.wait_until_ready()
-        node.put("price", "1")
-        run_command(node, "backup")
-        run_command(node, "backup")
-    site = (FOLDER / ".site").read_text()
-
-    with Sidecar(OLD, 1) as node:
-        node.wait_until_ready()
-        log = run_released_job(1, node)
-        check("restoring 00002_" in log and "damaged" not in log, "the release finds the lost map in a new folder", log)
-        same("and restores it", node.get("/map/price"), b"1")
-
-        node.put("flag", "on")
-        log = run_released_job(0, node, KEEP="1", UPLOAD='echo "for $SITE"')
-        same("it goes on with the numbers and the site's name", (serials(), f"for {site}" in log), ([4], True))
-
-    with Sidecar(NEW, 1) as node:
-        node.wait_until_ready()
-        node.put("flag", "factory")
-        run_command(node, "restore")
-        same("the new command restores the release's backup", node.get("/map/price"), b"1")
-
-        log = run_released_job(0, node)
-        check(serials() == [4, 5, 6] and "was lost" not in log, "and to the release that one counts as restored", log)
+        yield Site(folder, binary, node)
 
 
-def keep_containers(patches):
-    application = objects_in((ROOT / "deploy/example/deployment.yaml").read_text())
-    objects = kustomize(layer(application, ["sidecar", "backup"], patches=patches))
-    return [pod_of(it["spec"]["jobTemplate"])["spec"]["containers"][0] for it in objects if it["kind"] == "CronJob"]
+def hand_over(site, binary):
+    """The same map and folder, for the commands of this binary."""
+    return Site(site.folder, binary, site.node)
 
 
-def apply_released_patches():
-    comment = (SOURCE / "deploy/backup/kustomization.yaml").read_text().partition("these patches")[2]
-    *patches, restores_memory = yaml.safe_load(textwrap.dedent("".join(re.findall(r"^#(   .*\n)", comment, re.MULTILINE))))
+def check_rotation(name, folder, first, second):
+    with new_map(folder, first, second) as site:
+        site.put(KEYS)
+        site.run("backup")
+        site.run("backup")
+        site_name = (folder / ".site").read_text()
 
-    backup, _ = keep_containers(patches)
-    check({"name": "KEEP", "value": "56"} in backup["env"] and backup["args"][0] == "backup", "KEEP reaches the command", backup)
+        lost_maps = hand_over(site, second).run("backup", "--keep=2")
+        same(f"{name}: the numbers go on, the oldest backup rotates, and no map is lost", (site.serials(), lost_maps), ([2, 3], 0))
+        same(f"{name}: the site keeps its name", (folder / ".site").read_text(), site_name)
 
-    application = objects_in((ROOT / "deploy/example/deployment.yaml").read_text())
-    built = try_to_kustomize(layer(application, ["sidecar", "backup"], patches=[restores_memory]))
-    check(built.returncode != 0, "the patch for the restore's memory fails the build", built.stderr)
 
-    # The case `backup-upload` of tests/cluster shows that Kubernetes refuses such a variable.
-    for container in keep_containers(yaml.safe_load(block(SOURCE / "docs/INSTALL.md", "UPLOAD"))):
-        [upload] = [it for it in container["env"] if it["name"] == "UPLOAD"]
-        same("the patch for an upload gives a variable two values", sorted(upload), ["name", "value", "valueFrom"])
+def check_loss(name, folder, first, second):
+    with new_map(folder, first, second) as site:
+        site.put({"price": "outdated"})
+        site.run("backup")
+        site.put(KEYS)
+        site.run("backup")
+
+    with new_map(folder, second, first) as site:
+        site.put({"later": "yes"})
+        lost_maps = site.run("backup", "--keep=1")
+        same(f"{name}: the last backup of a lost map is held and reported", (site.serials(), lost_maps), ([2, 3], 1))
+
+        site.run("restore")
+        same(f"{name}: a restore gives the whole map", site.map(), KEYS | {"later": "yes"})
+        same(f"{name}: it makes a backup, and settles the restored one", (site.serials(), site.serials("settled")), ([2, 3, 4], [2]))
+
+        lost_maps = hand_over(site, first).run("backup", "--keep=1")
+        same(f"{name}: to the first binary too, that one counts as restored", (site.serials(), lost_maps), ([5], 0))
+
+
+def check_other_values(name, folder, first, second):
+    with new_map(folder, first, second) as site:
+        site.put(KEYS)
+        site.run("backup")
+
+    with new_map(folder, first, second) as site:
+        site.put({"price": "factory"})
+        site.run("restore")
+        same(f"{name}: a restore that has left a value marks its backup", site.serials("differs"), [1])
+
+        successor = hand_over(site, second)
+        lost_maps = successor.run("backup", "--keep=1")
+        same(f"{name}: the second binary holds that backup, but not as a lost map", (site.serials(), lost_maps), ([1, 3], 0))
+
+        successor.run("restore", "--backup=1", "--overwrite", "--prefix=price")
+        same(f"{name}: it takes the value from there", site.map(), KEYS)
+
+        successor.run("backup", "--keep=1", "--give-up=1")
+        same(f"{name}: and gives the backup up, with its markers", [it.suffix for it in folder.glob("0*")], [".ndjson"])
+
+
+def check_giving_up(name, folder, first, second):
+    with new_map(folder, first, second) as site:
+        site.put(KEYS)
+        site.run("backup")
+
+    with new_map(folder, second, first) as site:
+        site.put({"later": "yes"})
+        site.run("backup", "--give-up=all")
+
+        lost_maps = hand_over(site, first).run("backup", "--keep=1")
+        same(f"{name}: a lost map that one binary has given up rotates in the other", (site.serials(), lost_maps), ([3], 0))
 
 
 with suite("backups"):
-    take_turns()
-    apply_released_patches()
+    for direction, binaries in TURNS.items():
+        for story in [check_rotation, check_loss, check_other_values, check_giving_up]:
+            volume = FILES / f"{direction}-{story.__name__}"
+            volume.mkdir()
+            story(direction, volume, *binaries)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from harness.report import check, suite
 from pair import NEW, OLD
-from sidecar import Sidecar, compare, file, run
+from sidecar import Sidecar, compare, file, records_in, run
 
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 VALUES = {"text": "é ✓\n".encode(), "bytes": bytes(range(256)), "empty": b"", 'a "key"/ %2F\\': b"=", "large": b"v" * 100000}
@@ -67,9 +67,29 @@ def carry_ttl_and_default(name, giver, taker, place):
         check(is_right, f"{name}: the ttl is kept, and the default {outcome}", f"{taken} {err}")
 
 
+def carry_marks(name, giver, taker, place):
+    """`restore` keeps the time of each write, and tells a whole export from one that was cut off."""
+    with Sidecar(giver, place) as source:
+        source.wait_until_ready()
+        for key in ["first", "last"]:
+            source.put(key, "v")
+        exported = export_of(giver, source)
+
+    with Sidecar(taker, place + 1) as target:
+        target.wait_until_ready()
+        cut_off = exported.splitlines(keepends=True)[0]
+        codes = [run(taker, ["restore", "--server", f"{target.ip}:8081"], stdin=it)[0] for it in [cut_off, exported]]
+
+        compare(f"{name} fails its restore only if it was cut off", [1, 0], codes)
+        compare(f"{name} keeps its times and marks", records_in(exported), records_in(export_of(taker, target)))
+
+
 with suite("exports"):
     carry("an export of the released version", OLD, NEW, 1)
     carry("an export of the new version", NEW, OLD, 3)
 
     carry_ttl_and_default("an export of the released version", OLD, NEW, 1)
     carry_ttl_and_default("an export of the new version", NEW, OLD, 3)
+
+    carry_marks("an export of the released version", OLD, NEW, 1)
+    carry_marks("an export of the new version", NEW, OLD, 3)

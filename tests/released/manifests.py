@@ -41,6 +41,7 @@ VOLUME.mkdir()
 ADDITIONS = [["mesh"], ["snapshots"], ["snapshots/claim"], ["mirror"]]
 
 # What users add to a workload without the sidecar. Only `sidecar` has a folder of its own for each kind of workload.
+# Each of these installs ends with `check-rollouts`.
 INSTALLS = [["sidecar"], ["sidecar", "allow-peers"], ["sidecar", "budget"], ["only-labelled", "sidecar"]]
 INSTALLS += [["sidecar", "backup"], ["sidecar", "one-per-node", "tolerate-outages", "fs-group", "snapshots/node"]]
 
@@ -96,6 +97,7 @@ def load(tree):
             workload = f"{kind or 'deployment'}.yaml"
             shutil.copy(deploy / "example" / kind / workload, deploy / folder)
             overlay["resources"] = [workload]
+            overlay["transformers"] = ["../check-rollouts"]
 
         if "only-labelled" in additions:
             (deploy / folder / workload).write_text(with_member(deploy / folder / workload))

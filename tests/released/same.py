@@ -22,7 +22,7 @@ from harness import HANG_LIMIT_SECS
 from harness.report import check
 from harness.settings import all_settings
 from harness.wait import until
-from sidecar import FILES, NET, Sidecar, comes_true, compare, file, finish, run
+from sidecar import FILES, NET, Sidecar, comes_true, compare, file, finish, lost_lines, run, serials_in
 
 OLD, NEW, OLD_MINIMAL, NEW_MINIMAL = (str(Path(path).resolve()) for path in sys.argv[1:5])
 # For addresses that are not the test's own. Two runs at the same time are likely to get different ports.
@@ -38,7 +38,7 @@ ONE_TOKEN = file("token", TOKEN)
 ONE_READ_TOKEN = file("read-token", READ_TOKEN)
 DEFAULTS = str(Path(file("defaults/greeting", "hello")).parent)
 DURATIONS = ["250ms", "1s", "90s", "5m", "1h", "1h30m", "1h 30m", "2min", "1day", "0s", "0ms", "0", "1", "1.5s", "-1s", "soon", "367days"]
-DURATIONS += ["auto"]
+DURATIONS += ["auto", "1M"]
 SIZES = ["1", "4096", "64KiB", "1MiB", "16MiB", "17MiB", "1GiB", "0", "1kB", "1K", "1 MiB", "-1", "many"]
 SIZES += ["64Ki", "1Mi", "1.5Mi", "1Gi", "1M", "1m"]
 TRUTHS = ["true", "false", "1", "yes", "True", "FALSE", "auto"]
@@ -112,8 +112,6 @@ ONLY_PARSED = {
     # What Kubernetes sets for a Service named "client" or "peer".
     "CLIENT_PORT": ["tcp://10.0.0.7:80"],
     "PEER_PORT": ["tcp://10.0.0.7:80"],
-    # Only the release starts with this.
-    "TOMBSTONE_TTL": ["1M"],
 }
 
 
@@ -147,20 +145,6 @@ def texts(binary):
     found["/"] = re.sub(rb"<style>.*</style>|<[^>]*>", b" ", found["/"], flags=re.DOTALL)
     varying = r"\b[0-9a-f]{7,}\b(-dirty)?|\bunknown\b|\d[\d.]*( ?m?s\b)?"
     return {name: re.sub(varying, "N", text.decode()).splitlines() for name, text in found.items()}
-
-
-def lost_lines(old, new):
-    """The old lines that no new line contains, word for word and in order. Lines and words may have been added."""
-
-    def words(line):
-        return re.findall(r"\w+", line)
-
-    def contains(line, wanted):
-        rest = iter(line)
-        return all(word in rest for word in wanted)
-
-    new = [words(line) for line in new]
-    return [line for line in old if not any(contains(other, words(line)) for other in new)]
 
 
 # --- settings ---------------------------------------------------------------------------------------------------------
@@ -216,7 +200,7 @@ REQUESTS = [
     ("GET", "/?prefix=flags/&after=flags/a"),
 ]
 # Counters, and what else differs between two runs of one binary or between two builds.
-OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest|connections|bodyBytes|responseBytes")
+OF_THIS_RUN = re.compile(r"n[A-Z]\w*|up\w*|node|version|digest|lineage|connections|bodyBytes|responseBytes")
 
 
 def served(binary, place, settings):
@@ -301,6 +285,8 @@ BACKUP = b"""{"key":"lasting","value":"overwritten since"}
 {"key":"restored/flag","value":"on"}
 {"key":"restored/login","value":"3","ttl":"3600000ms"}
 """
+CUT_OFF_EXPORT = b'{"key":"cut/off","value":"1","modifiedMs":1,"exportBegins":true}\n'
+EXPORTED_LOGIN = b'{"key":"restored/login","value":"3","ttl":"3600000ms","expiresMs":4000000000000}\n'
 MIRROR_ONCE = ["mirror", "--prefix", "tree/", f"{FILES}/mirror-of-tree", "--once"]
 
 # In this order, on one sidecar. Bytes at the end are standard input.
@@ -383,12 +369,12 @@ COMMANDS = [
     ["put", "once/a", "2", "--if-absent"],
     ["put", "once/a", "2", "--if-absent", "--if-match", "*"],
     ["put", "once/b", "3", "--replicas", "ready"],
-    ["import", "--prefix", "once/", b'{"key":"c","value":"4"}\n'],
+    ["import", "--add-prefix", "once/", b'{"key":"c","value":"4"}\n'],
     ["del", "--prefix", "once/", "--dry-run"],
     ["del", "once/a", "none", "--dry-run"],
     ["export", "once/", "--no-defaults"],
-    ["import", "--prefix", "salvaged/", JOURNAL_ALONE],
-    ["import", "--prefix", "salvaged/", "--salvage", JOURNAL_ALONE],
+    ["import", "--add-prefix", "salvaged/", JOURNAL_ALONE],
+    ["import", "--add-prefix", "salvaged/", "--salvage", JOURNAL_ALONE],
     ["export", "salvaged/"],
     ["mirror", "once/", f"{FILES}/mirror", "--once", "--settle", "10ms", "--exec", f"cat {FILES}/mirror/*"],
     ["mirror", "once/", f"{FILES}/mirror", "--once", "--exec", "false"],
@@ -428,7 +414,7 @@ COMMANDS = [
     ["export", "--output", "/no/such/folder/export"],
     ["import", "--dry-run", f"{FILES}/export"],
     ["import", "--dry-run", b'{"key":"dry/a","value":"1"}\nmalformed\n'],
-    ["import", "--prefix", "copy/", f"{FILES}/export"],
+    ["import", "--add-prefix", "copy/", f"{FILES}/export"],
     ["export", "copy/"],
     ["ls", "dry/"],
     ["del", "none", "--replicas", "ready"],
@@ -443,12 +429,27 @@ COMMANDS = [
     ["restore", b""],
     ["get", "lasting", "none", "restored/flag", "restored/login", "restored/object"],
     ["del", "--prefix", "restored/*", "--replicas", "ready"],
+    ["get", "--prefix", "restored/*"],
+    ["import", "--prefix", "once/", b'{"key":"c","value":"4"}\n'],
+    ["import", "--add-prefix", "once", b'{"key":"c","value":"4"}\n'],
+    ["del", "restored/login"],
+    ["import", EXPORTED_LOGIN],
+    ["get", "restored/login"],
+    ["import", "--with-ttl", EXPORTED_LOGIN],
+    ["get", "restored/login"],
+    ["restore", b'{"restored/plain":"5"}'],
+    ["restore", "--dry-run", CUT_OFF_EXPORT],
+    ["restore", CUT_OFF_EXPORT],
+    ["get", "cut/off", "restored/plain"],
+    ["del", "--prefix", "restored/"],
+    ["restore", "--overwrite", BACKUP],
+    ["restore", "--overwrite", "--prefix", "restored/", "--dry-run", BACKUP],
+    ["restore", "--overwrite", "--prefix", "restored/", BACKUP],
+    ["get", "lasting", "none", "restored/flag", "restored/login"],
+    ["restore", "--overwrite", "--all", BACKUP],
+    ["get", "lasting", "none", "restored/flag", "restored/login"],
+    ["ls", "--values", "--separator", "/" * 65],
 ]
-
-
-def without_new_members(export):
-    """exports.py shows that the release reads a file which has them."""
-    return re.sub(rb',"(modifiedMs|exportBegins|exportEnds)":\w+', b"", export)
 
 
 def command_line(binary, place, on_socket=False):
@@ -464,13 +465,7 @@ def command_line(binary, place, on_socket=False):
         for number, command in enumerate(COMMANDS):
             stdin = command[-1] if isinstance(command[-1], bytes) else b""
             words = [word for word in command if isinstance(word, str)]
-            if words[0] == "import" and binary != OLD:
-                # The changelog's step. Without it, all later commands would find other keys.
-                words = ["--add-prefix" if word == "--prefix" else word for word in words]
-
             code, out, err = run(binary, [*words, *server], stdin=stdin)
-            if words[0] == "export":
-                out = without_new_members(out)
             out = re.sub(rb"[0-9a-f]{16}-[0-9a-f]{8}|(?<=\"origin\":\")[0-9a-f]{8}|(?<=Ms\":)\d+", b"X", out)
             out = re.sub(rb'(?<="ttl":")\d+', b"X", out)
             # The tombstones that `du` counts are those of the whole map, of which some expire.
@@ -482,6 +477,73 @@ def command_line(binary, place, on_socket=False):
             seen[str(words)] = watching.stdout.readline() if has_printed else b"nothing"
             watching.kill()
             watching.communicate(timeout=HANG_LIMIT_SECS)
+    return seen
+
+
+# For each map in turn, its commands on one folder of backups. A dictionary at the end has variables.
+BACKUP_COMMANDS = [
+    [
+        ["backup", "FOLDER"],
+        ["restore", "FOLDER"],
+        ["put", "flags/a", "on"],
+        ["put", "price", "1"],
+        ["put", "bans/a", "yes", "--ttl", "1h"],
+        ["backup"],
+        ["backup", "/no/such/folder"],
+        ["backup", "FOLDER"],
+        ["backup", "FOLDER", "--keep", "0"],
+        ["backup", "FOLDER", "--keep", "many"],
+        ["backup", "FOLDER", {"KEEP": "3"}],
+        ["backup", "FOLDER", "--keep", "2", {"KEEP": "1"}],
+        ["restore", "FOLDER"],
+    ],
+    [
+        ["put", "price", "factory"],
+        ["restore", "FOLDER", "--dry-run"],
+        ["restore", "FOLDER", "--prefix", "flags/"],
+        ["restore", "FOLDER"],
+        ["restore", "FOLDER"],
+        ["restore", "FOLDER", "--with-ttl", "--prefix", "bans/", {"BACKUP": "5"}],
+        ["restore", "FOLDER", "--backup", "99"],
+        ["del", "flags/a"],
+        ["restore", "FOLDER", "--overwrite", "--prefix", "flags/", "--dry-run"],
+        ["restore", "FOLDER", "--overwrite", "--prefix", "flags/"],
+        ["restore", "FOLDER", "--overwrite", "--backup", "5"],
+        ["restore", "FOLDER", "--overwrite", "--prefix", "flags/", "--backup", "5"],
+        ["backup", "FOLDER", "--keep", "1"],
+        ["restore", "FOLDER", "--overwrite", "--all", "--backup", "5"],
+        ["backup", "FOLDER", "--keep", "1", "--give-up", "5"],
+    ],
+    [
+        ["put", "price", "2"],
+        ["backup", "FOLDER", "--keep", "1"],
+        ["backup", "FOLDER", "--keep", "1", {"GIVE_UP": "all"}],
+    ],
+]
+
+
+def backups(binary, place):
+    """For each command its exit code, and what the folder and the map hold afterwards. Most of what it says is for people."""
+    folder = FILES / "backups"
+    shutil.rmtree(folder, ignore_errors=True)  # The other binary has left it.
+    folder.mkdir()
+    seen = {}
+
+    for commands in BACKUP_COMMANDS:
+        with Sidecar(binary, place) as sidecar:
+            sidecar.wait_until_ready()
+            for command in commands:
+                variables = command[-1] if isinstance(command[-1], dict) else {}
+                words = [folder if word == "FOLDER" else word for word in command if isinstance(word, str)]
+                code, out, _ = run(binary, [*words, "--server", f"{sidecar.ip}:8081"], variables)
+
+                seen[f"{len(seen)} {command}"] = {
+                    "exit code": code,
+                    "keys of a dry run": out if "--dry-run" in words else None,
+                    "lost maps": len(re.findall(rb"^the map was lost", out, re.MULTILINE)) if words[0] == "backup" else None,
+                    "files": {suffix: serials_in(folder, suffix) for suffix in ["ndjson", "settled", "differs"]},
+                    "map": sidecar.get("/map?prefix="),
+                }
     return seen
 
 
@@ -575,7 +637,7 @@ def pod_names_and_defaults(binary, place):
         seen["the status page's search"] = [key in page for key in [b"shop/second", b"other/third"]]
 
         code, export, _ = run(binary, ["export", "--no-defaults", "--server", f"{sidecar.ip}:8081"])
-        seen["export --no-defaults"] = code, without_new_members(export)
+        seen["export --no-defaults"] = code, re.sub(rb'(?<=Ms":)\d+', b"X", export)
 
     seen["help mirror"] = run(binary, ["help", "mirror"])[0]
     return seen
@@ -632,11 +694,21 @@ def headers_of_state(binary, place):
         sidecar.fill()
         seen["Room when nearly full"] = [bool(sidecar.header(path, "Room")) for path in ["/stats", "/problems"]]
 
+    with Sidecar(binary, place, settings) as sidecar:
+        sidecar.wait_until_ready()
+        seen["Forgotten-Deletions at first"] = sidecar.header("/problems", "Forgotten-Deletions")
+
+        # Of these keys, the share for absent ones holds the first, but not all.
+        remembered = [sidecar.request("DELETE", f"/map/absent-{number}").headers["Remembered"] for number in range(50)]
+        seen["Remembered"] = [remembered[0], remembered[-1]]
+        seen["Forgotten-Deletions"] = sidecar.header("/problems", "Forgotten-Deletions")
+
     with Sidecar(binary, place, settings | {"SERVICE_DNS_NAME": f"{NET}.{place},{ABSENT_PEER}", "READY_TIMEOUT": "0s"}) as sidecar:
         sidecar.wait_until_ready()
         seen["Has-Map without the map"] = sidecar.header("/problems", "Has-Map")
 
     has_each = seen["Tombstone"][0] and all(seen["Room when nearly full"]) and seen["Has-Map without the map"] and seen["Started-Empty"]
+    has_each = has_each and seen["Remembered"][-1] and seen["Forgotten-Deletions"]
     check(has_each, f"{Path(binary).name} sends each header", seen)
     return seen
 
@@ -689,9 +761,9 @@ def logged_changes(binary, place):
     return seen
 
 
-def development(binary, place):
+def development(binary, place, *options):
     """What `dev` prints, and what its sidecar answers."""
-    command = [binary, "dev", "--client-port", "0"]
+    command = [binary, "dev", "--client-port", "0", *options]
     seen = {}
 
     with subprocess.Popen(command, env={"CLIENT_BIND": f"{NET}.{place}"}, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as dev:
@@ -756,11 +828,14 @@ with ThreadPoolExecutor(4) as pool:
         job.result()
 compare("the commands do the same", command_line(OLD, 250), command_line(NEW, 250))
 compare("the commands do the same on a socket", command_line(OLD, 250, on_socket=True), command_line(NEW, 250, on_socket=True))
+compare("backup and restore do the same with a folder", backups(OLD, 250), backups(NEW, 250))
 compare("the routes answer the same", routes(OLD, 251), routes(NEW, 251))
 compare("pod names and defaults show the same", pod_names_and_defaults(OLD, 252), pod_names_and_defaults(NEW, 252))
 compare("folders and deletions show the same", folders_and_deletions(OLD, 253), folders_and_deletions(NEW, 253))
 compare("changes are logged the same", logged_changes(OLD, 253), logged_changes(NEW, 253))
 compare("dev does the same", development(OLD, 254), development(NEW, 254))
+DEV_WITH_FILE = ["--snapshot-file", FILES / "dev.snapshot"]
+compare("dev does the same with a file", development(OLD, 254, *DEV_WITH_FILE), development(NEW, 254, *DEV_WITH_FILE))
 compare("the headers say the same", headers_of_state(OLD, 253), headers_of_state(NEW, 253))
 compare("text is served the same", text_on_request(OLD, 253), text_on_request(NEW, 253))
 compare("the minimal program does the same", minimal_program(OLD_MINIMAL, 254), minimal_program(NEW_MINIMAL, 254))

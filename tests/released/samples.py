@@ -1,5 +1,6 @@
 """A new binary opens the files that a released one has stored. They are kept in samples/VERSION.tar.gz, so this test needs no build
 of that release. Never write a release's sample again. A stored log is for the new examples/rewind.sh, which needs jq.
+For sessions, this script needs what tests/sessions/cases.py needs. For what would age, it needs faketime and a dynamically linked binary.
 
 Usage: tests/released/samples.py VERSION NEW-BINARY         The last line is the verdict: "samples: N passed, N failed".
        tests/released/samples.py --write RELEASED-BINARY    Writes the sample of a new release.
@@ -8,17 +9,30 @@ Usage: tests/released/samples.py VERSION NEW-BINARY         The last line is the
 import contextlib
 import json
 import os
+import re
 import subprocess
 import sys
+import tempfile
 import time
 from pathlib import Path
 from urllib.parse import quote
 
-from harness import ROOT
+import shops
+from harness import ROOT, commands
 from harness.report import check, eventually, suite
 from harness.sidecar import NET
 from harness.wait import until
-from sidecar import FILES, Sidecar, compare, run, time_after_all_changes, version_of
+from sidecar import (
+    FILES,
+    Sidecar,
+    compare,
+    records_in,
+    run,
+    serials_in,
+    time_after_all_changes,
+    version_of,
+)
+from traces import SMALL_MAP, check_traces, leave_traces
 
 BINARY = str(Path(sys.argv[2]).resolve())
 SETTINGS = {"DRAIN_TIMEOUT": "0s"}
@@ -92,10 +106,6 @@ def write_ttl_and_default(folder):
         until("the brief value expires", lambda: node.status("GET", "/map/brief") == 404)
 
 
-def records_in(export):
-    return {record["key"]: record for record in map(json.loads, export.splitlines())}
-
-
 def hours_left(record):
     """None if its time is up. The `ttl` of a record without `expiresMs` begins anew at each import."""
     left_ms = int(record["ttl"].removesuffix("ms"))
@@ -139,6 +149,12 @@ def write_snapshot(folder):
         write_changes(node, folder)
 
 
+def crash_once_journaled(node, folder, last_key):
+    journal = folder / "map.journal"
+    until("the save ends", lambda: journal.exists() and b"\nrevision " in journal.read_bytes().partition(last_key)[2])
+    node.crash()
+
+
 def write_journal(folder):
     with ready_node(on_volume(folder)) as node:
         apply(node, VALUES)
@@ -146,9 +162,7 @@ def write_journal(folder):
     # A killed node writes no snapshot, so only the journal has the changes.
     with ready_node(on_volume(folder)) as node:
         write_changes(node, folder)
-        journal = folder / "map.journal"
-        until("the save ends", lambda: journal.exists() and b"\nrevision " in journal.read_bytes().partition(b"folder/last")[2])
-        node.crash()
+        crash_once_journaled(node, folder, b"folder/last")
 
     assert b"folder/last" not in (folder / "map").read_bytes()
 
@@ -258,10 +272,6 @@ def back_up(node, folder, *options):
     assert code == 0, complaint
 
 
-def serials_in(folder):
-    return sorted(int(it.name.partition("_")[0]) for it in folder.glob("*.ndjson"))
-
-
 def write_backups(folder):
     with ready_node() as node:
         for changes in [VALUES, CHANGES]:
@@ -310,8 +320,144 @@ def check_backups_of_lost_maps(folder):
 
     with ready_node() as node:
         command(node, "restore", folder)
-        check_values("lost maps: a restore of the folder takes them", node, VALUES)
-    compare("lost maps: and settles them", 3, len(list(folder.glob("*.settled"))))
+        check_values("lost maps: a restore of the folder brings the keys back", node, VALUES)
+
+        for serial in ["3", "2"]:
+            command(node, "restore", folder, "--backup", serial)
+    compare("lost maps: each restored backup is settled", [2, 3, 4], serials_in(folder, "settled"))
+
+
+def write_backup_that_differs(folder):
+    """The restore leaves a value that was written since the loss."""
+    with ready_node() as node:
+        apply(node, VALUES)
+        back_up(node, folder)
+
+    with ready_node() as node:
+        apply(node, {"text": b"factory"})
+        command(node, "restore", folder)
+
+    assert serials_in(folder, "differs") == [1]
+
+
+def check_backup_that_differs(folder):
+    with ready_node() as node:
+        command(node, "restore", folder)
+        check_values("differs: a restore of the folder takes the later backup", node, VALUES | {"text": b"factory"})
+
+        back_up(node, folder, "--keep=1")
+        compare("differs: the marked backup is held, while the later one rotates", [1, 4], serials_in(folder))
+
+        command(node, "restore", folder, "--backup=1", "--overwrite", "--prefix=app/")
+        check_values("differs: it still has its values", node, VALUES)
+
+        back_up(node, folder, "--keep=1", "--give-up=1")
+        compare("differs: given up, it rotates with its marker", ([5], []), (serials_in(folder), serials_in(folder, "differs")))
+
+
+def record_time(folder):
+    (folder / "time").write_text(str(int(time.time())))
+
+
+@contextlib.contextmanager
+def node_soon_after(folder, settings=None):
+    """Its clock is a minute past the folder's recorded time, whatever the calendar says. Otherwise its tombstones would end."""
+    start = int((folder / "time").read_text()) + 60
+
+    # The command `faketime` would stand between the node and its signals, so its library is loaded directly.
+    library = commands.run("faketime", "-m", "-f", "+0", "printenv", "LD_PRELOAD").strip()
+    clock = {"LD_PRELOAD": library, "FAKETIME": f"{start - int(time.time()):+}", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+
+    with ready_node(clock | (settings or {})) as node:
+        secs_since_start = int(node.header("/problems", "Cluster-Time")) / 1000 - start
+        assert abs(secs_since_start) < 3600, f"faketime cannot set the clock of {BINARY}: use a dynamically linked build"
+        yield node
+
+
+def write_export_with_marks(folder):
+    write_export(folder)
+    record_time(folder)
+
+    first, *_, last = records_in((folder / "export").read_bytes()).values()
+    assert first["exportBegins"] and last["exportEnds"] and first["modifiedMs"]
+
+
+def check_export_with_marks(folder):
+    stored = (folder / "export").read_bytes()
+
+    with node_soon_after(folder) as node:
+        command(node, "restore", stdin=stored)
+        check_values("marked export: all values are restored", node, VALUES)
+        compare("marked export: each keeps the time of its write", records_in(stored), records_in(command(node, "export")))
+
+        cut_off = b"".join(stored.splitlines(keepends=True)[:-1])
+        code, _, _ = run(BINARY, ["restore", "--server", f"{node.ip}:8081"], stdin=cut_off)
+        compare("marked export: without its last line, it counts as cut off", 1, code)
+
+
+def write_traces_in_snapshot(folder):
+    with ready_node(SMALL_MAP | on_volume(folder)) as node:
+        leave_traces(BINARY, node)
+    record_time(folder)
+
+
+def write_traces_in_journal(folder):
+    with ready_node(SMALL_MAP | on_volume(folder)) as node:
+        apply(node, VALUES)
+
+    with ready_node(SMALL_MAP | on_volume(folder)) as node:
+        leave_traces(BINARY, node)
+        crash_once_journaled(node, folder, b"forgotten")
+    record_time(folder)
+
+    assert b"restored" not in (folder / "map").read_bytes()
+
+
+def check_stored_traces(folder):
+    with node_soon_after(folder, SMALL_MAP | on_volume(folder)) as node:
+        compare(f"{folder.name}: the files are accepted", [], problems_of(node))
+        check_traces(folder.name, BINARY, node)
+
+
+def released_clients():
+    """Those of the commit that the binary names."""
+    [commit] = re.findall(r"commit (\w+)", commands.run(BINARY, "--version"))
+    archive = subprocess.check_output(["git", "archive", commit, "clients"], cwd=ROOT)
+
+    source = Path(tempfile.mkdtemp(dir=FILES))
+    subprocess.run(["tar", "--extract", "--directory", source], input=archive, check=True)
+    return source / "clients"
+
+
+def write_sessions(folder):
+    """For each store, a browser's cookie and an export of its session."""
+    for name, store in shops.stores_in(released_clients()).items():
+        with ready_node() as node, shops.shop_beside(node, store) as shop:
+            (folder / name).mkdir()
+            (folder / name / "cookie").write_text(shops.log_in_with_cart(shop))
+            (folder / name / "export").write_bytes(command(node, "export"))
+
+
+def without_end(export):
+    """Without `expiresMs`, each `ttl` begins anew at the import."""
+    records = [{name: value for name, value in it.items() if name != "expiresMs"} for it in records_in(export).values()]
+    return "\n".join(map(json.dumps, records)).encode()
+
+
+def check_sessions(folder):
+    stores = shops.stores_in(ROOT / "clients")
+
+    for stored in sorted(folder.iterdir()):
+        name, cookie = f"sessions: {stored.name}", (stored / "cookie").read_text()
+
+        with ready_node() as node, shops.shop_beside(node, stores[stored.name]) as shop:
+            compare(f"{name}: the cookie alone logs nobody in", shops.LOGGED_OUT, shops.visit(shop, cookie))
+
+            command(node, "import", stdin=without_end((stored / "export").read_bytes()))
+            compare(f"{name}: with its keys, the user is logged in", shops.LOGGED_IN, shops.visit(shop, cookie))
+
+            shops.log_out(shop, cookie)
+            compare(f"{name}: a logout ends the session", shops.LOGGED_OUT, shops.visit(shop, cookie))
 
 
 # The folder in a sample, the first release that has it, its two functions, and their further arguments.
@@ -329,6 +475,11 @@ KINDS = [
     ("backups", (0, 10, 0), write_backups, check_backups),
     ("backups-of-lost-maps", (0, 11, 0), write_backups_of_lost_maps, check_backups_of_lost_maps),
     ("mirror-of-a-lost-map", (0, 11, 0), write_mirror, check_mirror_of_lost_map),
+    ("backup-that-differs", (0, 12, 0), write_backup_that_differs, check_backup_that_differs),
+    ("export-with-marks", (0, 12, 0), write_export_with_marks, check_export_with_marks),
+    ("traces-in-a-snapshot", (0, 12, 0), write_traces_in_snapshot, check_stored_traces),
+    ("traces-in-a-journal", (0, 12, 0), write_traces_in_journal, check_stored_traces),
+    ("sessions", (0, 12, 0), write_sessions, check_sessions),
 ]
 
 
@@ -338,13 +489,14 @@ def sample_of(release):
 
 
 def write_sample(release):
-    for name, since, write, _, *arguments in KINDS:
-        if release >= since:
-            (FILES / name).mkdir()
-            write(FILES / name, *arguments)
+    kinds = [kind for kind in KINDS if release >= kind[1]]
+    for name, _, write, _, *arguments in kinds:
+        (FILES / name).mkdir()
+        write(FILES / name, *arguments)
 
     with sample_of(release).open("xb") as sample:
-        subprocess.run(["tar", "--create", "--gzip", "--numeric-owner", "--directory", FILES, "."], stdout=sample, check=True)
+        names = [name for name, *_ in kinds]
+        subprocess.run(["tar", "--create", "--gzip", "--numeric-owner", "--directory", FILES, *names], stdout=sample, check=True)
 
 
 def check_sample(release):

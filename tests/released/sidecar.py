@@ -1,5 +1,7 @@
 """What the tests in Python beside this file need beyond tests/harness."""
 
+import json
+import re
 import tempfile
 import time
 from datetime import datetime, timezone
@@ -41,6 +43,20 @@ def compare(name, old, new):
         check(True, name)
 
 
+def lost_lines(old, new):
+    """The old lines that no new line contains, word for word and in order. Lines and words may have been added."""
+
+    def words(line):
+        return re.findall(r"\w+", line)
+
+    def contains(line, wanted):
+        rest = iter(line)
+        return all(word in rest for word in wanted)
+
+    new = [words(line) for line in new]
+    return [line for line in old if not any(contains(other, words(line)) for other in new)]
+
+
 def finish(name):
     """The verdict, for a script whose checks are not in a `suite`."""
     with suite(name):
@@ -65,6 +81,15 @@ def run(binary, arguments, settings={}, stdin=b""):
     """Exit code, standard output and standard error of a command that ends by itself, with these settings and no others."""
     done = attempt(binary, *arguments, env=settings, input=stdin, text=False)
     return done.returncode, done.stdout, done.stderr
+
+
+def records_in(export):
+    return {record["key"]: record for record in map(json.loads, export.splitlines())}
+
+
+def serials_in(folder, suffix="ndjson"):
+    """The numbers of a folder's backups, or of those that have a marker such as "settled"."""
+    return sorted(int(it.name.partition("_")[0]) for it in folder.glob(f"*.{suffix}"))
 
 
 def version_of(binary):
