@@ -17,7 +17,7 @@ REGISTRY = "registry.example.com"
 
 
 def write_layer(archive, files):
-    """A file with several paths is stored once. Every node imports every image, and BusyBox has up to ten paths in each."""
+    """A file with several paths is stored once. Every node imports every image, and BusyBox has eight paths in each."""
     first_paths = {}
 
     with tarfile.open(archive, "w", dereference=True) as layer:
@@ -74,9 +74,6 @@ def make_all(binary, release):
     shell = {f"/bin/{tool}": shutil.which("busybox") for tool in ["sh", "sleep", "cut", "tr", "nc", "wget", "mv", "date"]}
     make(["pause:1"], shell, ["sleep", "inf"], user="65535")
     make(["mesh:1"], shell | {"/mesh": SCRIPTS / "mesh.sh"} | with_libraries("/sbin/ip", shutil.which("ip")), ["/mesh"])
-
-    # The stock image of the last release's deploy/backup. Its shell finds the other tools in itself.
-    make(["busybox:1.37"], shell | {f"/bin/{tool}": shutil.which("busybox") for tool in ["cat", "ls"]}, ["sh"])
 
     # The examples' applications, and the placeholder of k8s-deploy.yaml.
     names = [f"{REGISTRY}/{name}" for name in ["my-shop:7", "my-queue:3", "my-agent:3"]] + ["registry.k8s.io/pause:3.10"]

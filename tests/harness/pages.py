@@ -27,7 +27,10 @@ def inline_code(page, words):
     return found.pop()
 
 
-CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, ONE_NODE_INSTALL = (it for it in blocks("docs/INSTALL.md") if it.startswith("resources:"))
+def for_untouched_nodes(install):
+    """Changes the block for several nodes, as docs/PLATFORMS.md says for nodes that cannot have folders."""
+    return re.sub(r"(?m)^(.*/)snapshots/node$", r"\1tolerate-outages\n\1snapshots", install)
 
-# As docs/PLATFORMS.md says for nodes that cannot have folders.
-UNTOUCHED_NODES_INSTALL = re.sub(r"(?m)^(.*/)snapshots/node$", r"\1tolerate-outages\n\1snapshots", SEVERAL_NODES_INSTALL)
+
+CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, ONE_NODE_INSTALL = (it for it in blocks("docs/INSTALL.md") if it.startswith("resources:"))
+UNTOUCHED_NODES_INSTALL = for_untouched_nodes(SEVERAL_NODES_INSTALL)

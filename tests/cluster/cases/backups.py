@@ -19,6 +19,9 @@ RESTORE = block(PAGE, "job.sh my-shop restore\n")
 LOOK, UNDO = block(PAGE, "--overwrite").splitlines()
 CRONJOB = "my-shop-gossip-backup"
 
+# So many of a log's last lines are taken in at a glance.
+LAST_LINES = 3
+
 RESTRICTED = {
     "runAsNonRoot": True,
     "runAsUser": 1000,
@@ -81,6 +84,15 @@ def listed_in(log):
     return [int(it) for it in re.findall(r": backup (\d+): \S+ has \d+ keys$", log, re.MULTILINE)]
 
 
+def lost_maps_in(log):
+    """The lines that the fleet's report takes for a loss."""
+    return [line for line in log.splitlines() if line.startswith("the map was lost")]
+
+
+def backups_advised_in(text):
+    return {int(it) for it in re.findall(r"--backup (\d+)", text)}
+
+
 def lose_map(group):
     """The short grace period keeps the last pods from waiting for a replacement."""
     group.kubectl("scale", group.workload, "--replicas=0")
@@ -133,9 +145,60 @@ def a_lost_map_comes_back_and_nothing_since_is_undone(group):
     group.check("began empty" not in checked.stderr, "`check` no longer says that the map began empty", checked)
 
 
+def back_up_and_lose(group, keys):
+    """Writes these keys first. Returns them, and what the present pods had acknowledged before the backup."""
+    write_keys(group, keys)
+    group.await_further_writes()
+
+    saved = dict(keys)
+    for pod in group.pods():
+        saved |= writes.acknowledged(group.namespace, pod["metadata"]["name"])
+
+    back_up(group)
+    lose_map(group)
+    return saved
+
+
+def check_maps(group, text, present, absent=()):
+    """There is no wait, since a Job is complete only after the pods have its keys."""
+    for found in map(group.map_of, group.pods()):
+        missing, unwanted = sorted(present.items() - found.items()), sorted(found.keys() & absent)
+        group.check(not missing and not unwanted, text, f"it lacks {missing[:5]}, and has {unwanted[:5]}")
+
+
+@case("backup-two-losses")
+def two_lost_maps_take_two_restores_and_a_mistake_is_undone(group):
+    install(group)
+    flags = {f"flags/{number}": "on" for number in range(5)}
+    first = back_up_and_lose(group, flags)
+    second = back_up_and_lose(group, {f"prices/{number}": "9" for number in range(5)})
+
+    log = group.paste(RESTORE)
+    check_maps(group, "the first restore gives a pod the second map, and nothing of the first", second, absent=first.keys())
+
+    left = lost_maps_in("\n".join(log.splitlines()[-LAST_LINES:]))
+    group.check(list(map(backups_advised_in, left)) == [{1}], "its last lines say that one lost map is left, and how to restore it", log)
+
+    log = group.paste(RESTORE.strip() + " --backup 1")
+    check_maps(group, "the second restore adds the first map", first | second)
+    group.check(not lost_maps_in(log), "and no lost map is left", log)
+
+    group.sidecar("del", "--prefix", "flags/", "--replicas=ready")
+    log = group.paste(LOOK)
+    check_maps(group, "the look before an undo writes nothing", second, absent=flags.keys())
+
+    # Each restore has ended with a backup.
+    group.check(backups_advised_in(log) == {4}, "it names the newest backup", log)
+    group.paste(UNDO.replace("12", "4"))
+    check_maps(group, "the undo brings the deleted prefix back", first | second)
+
+    forfeit_writes_since(group, first | second)
+    group.check_health("after the undo")
+
+
 def a_folder_of_the_last_release_serves_a_restore_and_an_undo(group):
     def back_up_as_released():
-        return group.paste(block(group.repository / "docs/INSTALL.md", "job=my-shop-backup"))
+        return group.paste(block(group.repository / "docs/INSTALL.md", "job.sh my-shop backup"))
 
     group.check_out(RELEASE)
     install(group, kustomization=block(group.repository / "docs/INSTALL.md", "deploy/budget\n  - ../gossip-sidecar/deploy/backup"))
@@ -163,14 +226,15 @@ def a_folder_of_the_last_release_serves_a_restore_and_an_undo(group):
     group.check_out(RELEASE)
     group.apply()
     log = back_up_as_released()
-    group.check("saved" in log and "00004_" in log and "was lost" not in log, "after a rollback, the release makes the next backup", log)
+    is_next = "keys as 00004_" in log and not lost_maps_in(log)
+    group.check(is_next, "after a rollback, the release makes the next backup, and finds no lost map", log)
 
     for found in map(group.map_of, group.pods()):
         group.check(flags.items() <= found.items() and not found.keys() & {"flags/ann", "sessions/bob"}, "a pod has the flags, and no login")
     group.check_writes("after the rollback")
 
-    log = group.paste(block(group.repository / PAGE, "job=my-shop-restore").replace("condition=complete", "condition=failed"))
-    group.check(re.findall(r"0000(\d)_\S+ has \d+ keys", log) == list("1234"), "the release finds all four backups intact", log)
+    log = group.paste(block(group.repository / PAGE, "job.sh my-shop restore\n").strip() + " --backup 3 --dry-run")
+    group.check(listed_in(log) == [1, 2, 3, 4], "the release finds all four backups intact", log)
 
 
 if RELEASE:
@@ -213,12 +277,6 @@ def a_site_that_cannot_pull_the_uploader_still_makes_its_backup(group):
 
     lose_map(group)
     group.check(restored_in(group.paste(RESTORE)) == [2], "and a restore needs no uploader")
-
-    variable = "{containers: [{name: keep, env: [{name: UPLOAD, value: upload}]}]}"
-    patch = f"{{kind: CronJob, metadata: {{name: any}}, spec: {{jobTemplate: {{spec: {{template: {{spec: {variable}}}}}}}}}}}"
-    group.customize(patches=[{"target": {"kind": "CronJob"}, "patch": patch}])
-    refused = group.try_kubectl("apply", "--kustomize=.")
-    group.check(refused.stderr.count("may not be specified when `value` is not empty") == 2, "an upload in `keep` is refused", refused)
 
     group.shell(inline_code(PAGE, "kubectl delete cronjob,pvc") + " --timeout=2m")
     group.check(not group.get("persistentvolumeclaims"), "the manual's command deletes the claim, although Jobs have used it")

@@ -4,7 +4,7 @@ from case import case
 from cases.installations import inject
 from cases.sites import prepare_folders
 from cases.snapshots import provide_volume
-from harness.pages import block
+from harness.pages import block, for_untouched_nodes
 from project import RELEASE, VERSION
 
 SERVER_SIDE = ["--server-side", "--force-conflicts"]
@@ -64,16 +64,16 @@ def a_site_of_one_node(group):
     upgrade_and_apply_release_again(group)
 
 
-def a_site_of_two_nodes(group):
+def a_site_of_untouched_nodes(group):
     follow_released_manual(group, "deploy/one-per-node")
+    kustomization = group.folder / "kustomization.yaml"
+    kustomization.write_text(for_untouched_nodes(kustomization.read_text()))
     upgrade_and_apply_release_again(group)
 
 
 def a_site_with_folders(group):
     follow_released_manual(group, "deploy/one-per-node")
     prepare_folders(group)
-    kustomization = group.folder / "kustomization.yaml"
-    kustomization.write_text(kustomization.read_text().replace("deploy/snapshots", "deploy/snapshots/node"))
     upgrade_and_apply_release_again(group)
 
 
@@ -95,6 +95,6 @@ if RELEASE:
     case("upgrade", ci=True)(a_cluster)
     case("upgrade-server-side", *SERVER_SIDE)(a_cluster)
     case("upgrade-site-of-one", dns_cache=True, nodes=1)(a_site_of_one_node)
-    case("upgrade-site-of-two", dns_cache=True, nodes=2)(a_site_of_two_nodes)
+    case("upgrade-site-of-two", dns_cache=True, nodes=2)(a_site_of_untouched_nodes)
     case("upgrade-site-folders", dns_cache=True, nodes=2)(a_site_with_folders)
     case("upgrade-injection")(an_injected_group)
