@@ -19,9 +19,6 @@ RESTORE = block(PAGE, "job.sh my-shop restore\n")
 LOOK, UNDO = block(PAGE, "--overwrite").splitlines()
 CRONJOB = "my-shop-gossip-backup"
 
-# So many of a log's last lines are taken in at a glance.
-LAST_LINES = 3
-
 RESTRICTED = {
     "runAsNonRoot": True,
     "runAsUser": 1000,
@@ -176,8 +173,9 @@ def two_lost_maps_take_two_restores_and_a_mistake_is_undone(group):
     log = group.paste(RESTORE)
     check_maps(group, "the first restore gives a pod the second map, and nothing of the first", second, absent=first.keys())
 
-    left = lost_maps_in("\n".join(log.splitlines()[-LAST_LINES:]))
-    group.check(list(map(backups_advised_in, left)) == [{1}], "its last lines say that one lost map is left, and how to restore it", log)
+    last_line = log.splitlines()[-1]
+    is_plain = "is left" in last_line and backups_advised_in(last_line) == {1} and len(lost_maps_in(log)) == 1
+    group.check(is_plain, "its last line says that one lost map is left, and how to restore it", log)
 
     log = group.paste(RESTORE.strip() + " --backup 1")
     check_maps(group, "the second restore adds the first map", first | second)

@@ -39,8 +39,13 @@ pub fn restore(client: &ApiClient<'_>, options: &Options<'_>, path: &Path) -> Co
     outcome?;
 
     // A container's log may end with either stream, so standard error says it too.
-    if options.restores_whole_backup() && !afterwards.of_lost_maps().is_empty() {
-        note("another lost map is left; restoring it can bring back keys that were deleted since");
+    let left = afterwards.of_lost_maps().into_iter().find(|backup| folder.is_intact(backup));
+    if let Some(backup) = left.filter(|_| options.restores_whole_backup()) {
+        note(&format!(
+            "another lost map is left: restore with --backup {} takes it, including the keys that \
+             were deleted after its loss",
+            backup.serial
+        ));
     }
     Ok(())
 }
