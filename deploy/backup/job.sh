@@ -51,5 +51,6 @@ outcome=$(kubectl get job "$job" -o 'jsonpath={.status.conditions[0].type}')
 [[ $outcome = Complete || $outcome = SuccessCriteriaMet ]] || fail "the Job has failed"
 kubectl logs "job/$job" -c keep
 
-# The CronJob keeps only its last few Jobs, whose logs the fleet's report reads.
-[[ " $* " != *' --dry-run '* ]] || kubectl delete job "$job" --wait=false >/dev/null
+# The CronJob keeps only its last few Jobs, whose logs the fleet's report reads. A kuberc can make kubectl ask before it deletes, and
+# nobody would see that question.
+[[ " $* " != *' --dry-run '* ]] || kubectl delete job "$job" --interactive=false --wait=false >/dev/null

@@ -4,9 +4,12 @@ Usage: tests/manifests/backup.py BINARY    Needs PyYAML, kubernetes-validate, an
 The last line is the verdict: "backup: N passed, N failed".
 """
 
+import os
 import re
 import sys
+import tempfile
 import textwrap
+from pathlib import Path
 
 import kubernetes_validate
 import yaml
@@ -254,6 +257,28 @@ def test_the_command_for_a_helm_release_names_the_registry():
 
     images = {it["image"].partition(":")[0] for job in jobs for it in containers_of(job)}
     same("each container pulls the sidecar's image from there", images, {"registry.example.com/gossip-sidecar"})
+
+
+def test_a_dry_run_deletes_its_job_without_a_question():
+    """A kuberc adds its defaults only to commands that lack the option. Here a script does that, and stands in for the cluster."""
+    kubectl = """#!/bin/sh
+case "$*" in
+'get job '*) echo Complete ;;
+delete*--interactive=false*) echo "$3" >deleted ;;
+delete*) read -r answer && [ "$answer" = y ] && echo "$3" >deleted ;;
+'create job '*) echo "$3" >created ;;
+patch*) cat ;;
+esac
+exit 0
+"""
+    with tempfile.TemporaryDirectory() as top:
+        folder = Path(top)
+        (folder / "kubectl").write_text(kubectl)
+        (folder / "kubectl").chmod(0o755)
+
+        run(FOLDER / "job.sh", "my-shop", "restore", "--dry-run", cwd=top, env={"PATH": f"{top}:{os.environ['PATH']}"}, input="")
+        deleted = [it.read_text() for it in folder.glob("deleted")]
+        same("the Job of a dry run is deleted, though kubectl is set to ask", deleted, [(folder / "created").read_text()])
 
 
 with suite("backup"):
