@@ -4,7 +4,7 @@ Usage: tests/manifests/rollouts.py    Needs PyYAML, and kubectl or kustomize.
 The last line is the verdict: "rollouts: N passed, N failed".
 """
 
-from application import check_refusal, workload
+from application import SIDECAR_FOR, check_refusal, workload
 from harness.commands import output_of
 from harness.manifests import layer, try_to_install, try_to_kustomize
 from harness.pages import (
@@ -35,7 +35,8 @@ def build(documents, components, **fields):
 
 def check_is_unchanged(text, documents, components, **fields):
     unchecked = output_of(try_to_kustomize(layer(documents, components, **fields)))
-    same(f"{text} builds, as without the check", output_of(build(documents, components, **fields)), unchecked)
+    done = build(documents, components, **fields)
+    same(f"{text} builds in silence, as without the check", (output_of(done), done.stderr), (unchecked, ""))
 
 
 def test_the_blocks_without_a_persistent_volume_refuse_recreate():
@@ -65,6 +66,30 @@ def test_a_statefulset_needs_two_replicas_or_a_claim():
     lone = [with_spec({}, "StatefulSet")]
     check_is_unchanged("a StatefulSet that the install raises to two", lone, sidecar, replicas=[{"name": "my-shop", "count": 2}])
     check_is_unchanged("a StatefulSet of one with a claim", lone, [*sidecar, "snapshots/claim"])
+
+
+def at_once(kind, unavailable, name="my-shop", labels=None, **spec):
+    return with_spec(spec | {"updateStrategy": {"rollingUpdate": {"maxUnavailable": unavailable}}}, kind, name, labels=labels or {})
+
+
+def test_max_unavailable_must_leave_a_pod():
+    for kind, spec in [("StatefulSet", {"replicas": 3}), ("DaemonSet", {})]:
+        sidecar = [SIDECAR_FOR[kind]]
+        check_refusal(f"a {kind} with 100%", build([at_once(kind, "100%", **spec)], sidecar), REFUSAL)
+        check_is_unchanged(f"a {kind} with 10%", [at_once(kind, "10%", **spec)], sidecar)
+        check_is_unchanged(f"a {kind} with 100% and a claim", [at_once(kind, "100%", **spec)], [*sidecar, "snapshots/claim"])
+
+
+def test_each_number_of_replicas_has_its_row():
+    """The label alone makes a main workload. Without the components, a build is quick, and can have many of them."""
+    def stateful(replicas, unavailable):
+        return at_once("StatefulSet", unavailable, f"of-{replicas}", {"gossip-sidecar/workload": "any"}, replicas=replicas)
+
+    counts = [*range(2, 33), 40, 50, 64, 100, 1000]
+    check_is_unchanged("a maxUnavailable one below the replicas", [stateful(it, it - 1) for it in counts], [])
+
+    passed = [it for it in counts if REFUSAL not in build([stateful(it, it)], []).stderr]
+    same("a maxUnavailable that equals the replicas fails the build", passed, [])
 
 
 def test_only_the_main_workload_is_judged():
