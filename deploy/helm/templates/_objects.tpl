@@ -6,6 +6,7 @@ The objects beside the workload. The files in deploy/internal, deploy/budget and
 {{- define "gossip-sidecar.objects" -}}
 {{- include "gossip-sidecar.checkCopies" . -}}
 {{- if include "gossip-sidecar.isOn" . -}}
+{{- include "gossip-sidecar.keepContext" . -}}
 {{- $values := index .Values "gossip-sidecar" -}}
 {{ include "gossip-sidecar.service" . }}
 {{- if $values.readyService.enabled }}

@@ -54,6 +54,7 @@ pod of the group and of the same ReplicaSet. deploy/internal/spread/transformers
 {{- if include "gossip-sidecar.isOn" . -}}
 {{- include "gossip-sidecar.sidecar" . -}}
 {{- include "gossip-sidecar.mirrors" . -}}
+{{- include "gossip-sidecar.checkRollouts" . -}}
 {{- end -}}
 {{- end -}}
 
