@@ -340,8 +340,11 @@ fn only_an_established_peer_with_the_same_entries_ends_the_withholding() {
 #[test]
 fn a_comparison_that_was_cut_short_is_no_deletion_report() {
     let deleted = keys_in(Bucket::of(u64::MAX, 2), "deleted", 1).remove(0);
-    let mut node = store_with(1, &values("old", 3 * MAX_PENDING));
-    let mut witness = store_with(2, &values("old", 3 * MAX_PENDING));
+
+    // More keys than a turn can queue, but too few questions for a walk in parts.
+    let old = values("old", 3 * MAX_PENDING / 2);
+    let mut node = store_with(1, &old);
+    let mut witness = store_with(2, &old);
     let _ = node.put(&deleted, Vec::new(), None, WALL);
     exchange(&mut witness, &mut node, WALL);
     witness.purge(&deleted);
@@ -394,15 +397,22 @@ fn a_node_that_is_only_ever_called_keeps_deleted_keys_to_itself() {
 
 #[test]
 fn a_node_has_not_caught_up_while_deleted_keys_remain() {
-    let (mut node, mut witness) = node_and_witness(4 * MAX_PENDING);
-    for number in 0..3 * MAX_PENDING {
-        witness.purge(&format!("old-{number}"));
+    // The keys share a shard, so even a walk in parts cannot drop them all in one exchange.
+    let keys = keys_in(Bucket::of(0, 2), "old", 3 * MAX_PENDING / 2);
+    let version = Version::new(NOW - 7_200_000, 0, 9);
+    let old: Vec<_> = keys.iter().map(|key| value(key, version, b"v")).collect();
+    let [mut node, mut witness] = [1, 2].map(|id| store_with(id, &old));
+    exchange(&mut witness, &mut node, WALL);
+
+    let (kept, deleted) = keys.split_at(MAX_PENDING / 4);
+    for key in deleted {
+        witness.purge(key);
     }
 
     let mut restored = restore(&save(&mut node), 3);
     let exchanges = (1..100).find(|_| restored.rejoin(&mut witness).has_caught_up());
     assert!(exchanges > Some(1));
-    assert_eq!(restored.store.live(), MAX_PENDING);
+    assert_eq!(restored.store.live(), kept.len());
 }
 
 #[test]
