@@ -19,8 +19,8 @@ use crate::core::store::Timestamp;
 /// so the wait is the longest there is.
 const CONFIRMATION: &str = "/restore?replicas=ready&wait=60s";
 
-/// That wait is repeated for each time that so many keys were written. The largest map of short keys
-/// takes minutes to reach the pods.
+/// That wait is repeated for each time that so many keys were written. Taking in the largest map of
+/// short keys costs each pod ten seconds of processor time, which on a busy node is over a minute.
 const KEYS_PER_WAIT: usize = 250_000;
 
 /// Succeeds if the sidecar takes the times of writes, and has heard the clock of every ready pod.
