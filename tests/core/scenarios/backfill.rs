@@ -2,7 +2,10 @@
 
 use super::{MINUTE_MS, SECOND_US, Tally, add_counts, settle, swarm};
 use crate::simulator::{Settings, Simulator};
+use crate::support::seeds;
 use fastrand::Rng;
+use gossip_sidecar::internals::core::exchange::MAX_PENDING;
+use gossip_sidecar::internals::core::gossip::ReplicaCount::Ready;
 use std::collections::BTreeSet;
 
 const BACKUP: &[u8] = b"from the backup";
@@ -108,4 +111,51 @@ fn after_a_long_absence_a_restored_key_is_gone_only_if_it_was_deleted() {
     assert!(simulator.run_until_equal(120 * SECOND_US));
     let has = |key| simulator.nodes[2].store.get(key, simulator.wall(2)).is_some();
     assert_eq!(["stays", "restored meanwhile", "deleted"].map(has), [true, true, false]);
+}
+
+/// The pods have the application's new keys, so they compare their maps with the restored one, in
+/// parts. Meanwhile keys are written and deleted, and exchanges break.
+#[test]
+fn a_large_restore_is_confirmed_only_once_every_pod_has_it() {
+    const RESTORER: usize = 0;
+    const RESTORED_KEYS: usize = 3 * MAX_PENDING;
+    let restored_key = |number: usize| format!("restored {number}");
+
+    for seed in seeds(2) {
+        println!("seed {seed}");
+        let mut simulator = Simulator::new(Settings {
+            seed,
+            fail: 0.3,
+            writes_a_second: 200.0,
+            keys: 2_000,
+            mixed_programs: seed % 2 == 1,
+            ..Settings::default()
+        });
+        simulator.start_writing();
+        simulator.run_for(5 * SECOND_US);
+
+        for number in 0..RESTORED_KEYS {
+            simulator.backfill(RESTORER, &restored_key(number), BACKUP);
+        }
+        simulator.put(1, &restored_key(0), b"from the application");
+        simulator.delete(1, &restored_key(0));
+
+        let broken_before = simulator.counters.broken_between_turns;
+        simulator.put(RESTORER, "last", b"value");
+        simulator.await_replicas(RESTORER, "last", Ready);
+
+        let deadline_us = simulator.now_us() + 50 * SECOND_US;
+        simulator.run_while(deadline_us, |cluster| cluster.awaits_replicas(RESTORER, "last"));
+        assert_eq!(simulator.counters.replicas_confirmed, 1);
+        for pod in &simulator.nodes {
+            assert!((1..RESTORED_KEYS).all(|number| pod.has_value(&restored_key(number))));
+        }
+
+        simulator.run_for(SECOND_US);
+        assert!(simulator.counters.broken_between_turns > broken_before);
+
+        simulator.stop_writing();
+        settle(&mut simulator, 180 * SECOND_US);
+        assert!(simulator.nodes.iter().all(|pod| !pod.has_value(&restored_key(0))));
+    }
 }
