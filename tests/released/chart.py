@@ -175,10 +175,10 @@ def comparable(item, name=""):
 class Chart:
     """The user's chart, with the library chart of a source tree."""
 
-    def __init__(self, folder, tree):
+    def __init__(self, folder, tree, template=TEMPLATE):
         self.folder = folder
         self.version = yaml.safe_load((tree / "deploy/helm/Chart.yaml").read_text())["version"]
-        write_chart(folder, TEMPLATE, [tree / "deploy/helm"])
+        write_chart(folder, template, [tree / "deploy/helm"])
 
     def copies(self, helm, release, values):
         """The subchart's values that Helm's complaint asks the user to copy."""
@@ -219,6 +219,15 @@ def check_rendering(name, helm, release, values):
     check(not unwanted, f"{helm}: {name}: what is off stays off", sorted(unwanted))
 
 
+def check_strategy(helm, strategy):
+    template = TEMPLATE.replace("spec:\n", f"spec:\n  strategy: {{type: {strategy}}}\n", 1)
+    charts = [Chart(FILES / helm / strategy / name, tree, template) for name, tree in [("old", OLD), ("new", ROOT)]]
+
+    before, after = (try_to_template(helm, chart.folder, RELEASE_NAMES[0], {}) for chart in charts)
+    assert before.returncode == 0, before.stderr
+    check(after.returncode == 0, f"{helm}: the strategy {strategy} is accepted", " ".join(after.stderr.split()))
+
+
 old_chart, new_chart = Chart(FILES / "old/my-shop", OLD), Chart(FILES / "new/my-shop", ROOT)
 released_kinds = set(re.findall(r"^kind: (\w+)", (OLD / "deploy/helm/templates/_objects.tpl").read_text(), re.MULTILINE))
 
@@ -235,3 +244,5 @@ with suite("chart"):
             check_rendering(name, helm, RELEASE_NAMES[0], values)
         for release in RELEASE_NAMES[1:]:
             check_rendering(f"a release called {release}", helm, release, {})
+        for strategy in ["RollingUpdate", "Recreate"]:
+            check_strategy(helm, strategy)

@@ -13,6 +13,7 @@ import select
 import shutil
 import subprocess
 import sys
+import threading
 import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
@@ -253,6 +254,10 @@ def served(binary, place, settings):
         return seen
 
 
+# There are more forms than places, and a slow sidecar may still run when its place comes round again.
+PLACES = {place: threading.Lock() for place in range(1, 241)}
+
+
 def serve(place, name, value):
     ports = {"CLIENT_PORT": str(FIRST_PORT + place), "PEER_PORT": str(FIRST_PORT + 250 + place)}
     settings = ports | {"READY_TIMEOUT": "0s", name: value}
@@ -269,7 +274,8 @@ def serve(place, name, value):
         settings |= {"SERVICE_DNS_NAME": f"{NET}.{place},{ABSENT_PEER}", "DRAIN_TIMEOUT": "0s"}
     if run(OLD, ["sizing"], settings)[0] != 0:
         return  # `parse` has compared how it is refused.
-    old, new = served(OLD, place, settings), served(NEW, place, settings)
+    with PLACES[place]:
+        old, new = served(OLD, place, settings), served(NEW, place, settings)
     for limit in ["maxBlockedRequests", "maxFeeds"]:
         # These limits may grow.
         if limit in old.get("/stats", {}) and int(new["/stats"][limit]) > int(old["/stats"][limit]):
@@ -820,7 +826,7 @@ with ThreadPoolExecutor(4) as pool:
         jobs += [pool.submit(parse, name, value) for value in [*own, *ONLY_PARSED.get(name, [])]]
     for name, forms in FORMS.items():
         for value in forms:
-            place = len(jobs) % 240 + 1
+            place = len(jobs) % len(PLACES) + 1
             jobs.append(pool.submit(serve, place, name, value.replace("IP", f"{NET}.{place}")))
     for job in jobs:
         if job.exception():
