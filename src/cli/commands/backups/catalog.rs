@@ -97,7 +97,7 @@ impl<'a> Catalog<'a> {
 
     /// The newest file that was renamed, unless it is older than this backup.
     pub fn renamed_since(&self, backup: Option<&BackupName>) -> Option<&Renamed> {
-        let newest = self.inventory.renamed.last();
+        let newest = self.inventory.renamed.iter().max_by_key(|renamed| renamed.backup.serial);
         newest.filter(|it| backup.is_none_or(|backup| it.backup.serial >= backup.serial))
     }
 

@@ -21,7 +21,7 @@ pub struct Renamed {
     pub backup: BackupName,
 }
 
-/// Each list has the oldest first.
+/// Each list of backups has the oldest first.
 #[derive(Default)]
 pub struct Inventory {
     /// A backup whose group is not known counts as ours.
@@ -32,24 +32,24 @@ pub struct Inventory {
 
 impl Inventory {
     pub fn of(names: &BTreeSet<String>, files: &dyn Files, our_group: &str) -> Self {
-        let backups = BTreeSet::from_iter(names.iter().filter_map(|name| BackupName::parse(name)));
-        let groups = Groups::of(&backups, files);
+        let mut backups = Vec::from_iter(names.iter().filter_map(|name| BackupName::parse(name)));
+        backups.sort_unstable();
 
         let mut inventory = Self::default();
-        for backup in &backups {
-            let list = match groups.of_backup(backup).filter(|group| *group != our_group) {
-                Some(group) => inventory.of_other_groups.entry(group.to_owned()).or_default(),
+        for (backup, group) in backups.iter().zip(groups_of(&backups, files)) {
+            let list = match group.filter(|group| group != our_group) {
+                Some(group) => inventory.of_other_groups.entry(group).or_default(),
                 None => &mut inventory.ours,
             };
             list.push(backup.clone());
         }
 
+        let is_missing = |backup: &BackupName| !names.contains(&backup.to_string());
         for name in names.iter().filter(|name| Marker::backup_of(name).is_none()) {
-            if let Some(backup) = BackupName::within(name).filter(|it| !backups.contains(it)) {
+            if let Some(backup) = BackupName::within(name).filter(is_missing) {
                 inventory.renamed.push(Renamed { file_name: name.clone(), backup });
             }
         }
-        inventory.renamed.sort_unstable_by_key(|renamed| renamed.backup.serial);
         inventory
     }
 
@@ -65,24 +65,15 @@ impl Inventory {
     }
 }
 
-/// The groups that the labels name.
-struct Groups<'a> {
-    by_backup: BTreeMap<&'a BackupName, String>,
-    by_map: BTreeMap<Lineage, String>,
-}
+/// A backup without a label belongs to the group that another backup of its map names.
+fn groups_of(backups: &[BackupName], files: &dyn Files) -> Vec<Option<String>> {
+    let group_in = |backup| Some(files.label(backup)?.group);
 
-impl<'a> Groups<'a> {
-    fn of(backups: &'a BTreeSet<BackupName>, files: &dyn Files) -> Self {
-        let labelled = backups.iter().filter_map(|it| Some((it, files.label(it)?.group)));
-        let by_backup = BTreeMap::from_iter(labelled);
+    let mut maps =
+        Vec::from_iter(backups.iter().filter_map(|it| Some((it.lineage, group_in(it)?))));
+    maps.retain(|(lineage, _)| *lineage != Lineage::UNNAMED);
+    maps.dedup();
 
-        let maps = by_backup.iter().map(|(backup, group)| (backup.lineage, group.clone()));
-        let by_map = maps.filter(|(lineage, _)| *lineage != Lineage::UNNAMED).collect();
-        Self { by_backup, by_map }
-    }
-
-    /// A backup without a label belongs to the group that another backup of its map names.
-    fn of_backup(&self, backup: &BackupName) -> Option<&str> {
-        self.by_backup.get(backup).or(self.by_map.get(&backup.lineage)).map(String::as_str)
-    }
+    let group_of_map = |lineage| Some(maps.iter().find(|(it, _)| *it == lineage)?.1.clone());
+    backups.iter().map(|backup| group_in(backup).or_else(|| group_of_map(backup.lineage))).collect()
 }
