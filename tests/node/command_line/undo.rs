@@ -5,8 +5,8 @@ use super::{
     assert_fails, assert_notes, keys_of_dry_run, line, line_with, records_of, run_client, spawn,
     stderr, stdout, stdout_of,
 };
-use crate::support::{Cluster, Node, Scratch};
-use std::io::{BufRead, BufReader};
+use crate::support::{Cluster, Node, Scratch, wait_until};
+use std::fs;
 use std::process::Output;
 
 const NO_KEYS: [&str; 0] = [];
@@ -123,21 +123,27 @@ fn a_file_whose_values_cannot_be_held_is_read_twice() {
 
 #[test]
 fn a_file_that_changes_before_its_second_reading_is_not_restored() {
-    let cluster = Cluster::start(2, &[("MAX_STORE_BYTES", "256KiB")]);
-    let [node, other] = &cluster.nodes[..] else { unreachable!() };
+    let node = Node::alone(&[("MAX_STORE_BYTES", "256KiB")]);
     let folder = Scratch::new();
     let file = folder.file("joined.ndjson", lines_beyond_memory());
 
-    // The command asks every pod for its clock before it writes.
-    other.freeze();
-    let mut command = spawn(node, &["restore", &file]);
-    let mut notes = BufReader::new(command.stderr.take().unwrap()).lines().map(Result::unwrap);
-    assert!(notes.next().unwrap().contains("ignoring the member"));
+    // The command has looked at the file by the time that it calls the sidecar.
+    node.freeze();
+    let command = spawn(&node, &["restore", &file]);
+    for opened in ["joined.ndjson", "socket:"] {
+        wait_until(opened, || {
+            let descriptors = fs::read_dir(format!("/proc/{}/fd", command.id())).unwrap();
+            let mut targets = descriptors.filter_map(|it| fs::read_link(it.ok()?.path()).ok());
+            targets.any(|target| target.to_string_lossy().contains(opened))
+        });
+    }
 
-    folder.file("joined.ndjson", line("k/00", "changed"));
-    other.signal("CONT");
-    assert!(notes.any(|note| note.contains("has changed while it was read")));
-    assert_eq!((command.wait().unwrap().code(), node.count("keys")), (Some(1), 0));
+    folder.file("joined.ndjson", lines_beyond_memory() + &line("k/00", "changed"));
+    node.signal("CONT");
+
+    let output = command.wait_with_output().unwrap();
+    assert!(stderr(&output).contains("has changed while it was read"), "{output:?}");
+    assert_eq!((output.status.code(), node.count("keys")), (Some(1), 0));
 }
 
 #[test]
