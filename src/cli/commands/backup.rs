@@ -6,7 +6,7 @@ use super::backups::name::BackupName;
 use super::backups::saving::{Saving, save};
 use super::backups::site::name_site;
 use crate::cli::client::ApiClient;
-use crate::cli::commands::export::Export;
+use crate::cli::commands::export::reading::Export;
 use crate::cli::error::{CommandError, CommandResult, failed, usage};
 use crate::cli::output::note;
 use rustix::fs::statvfs;

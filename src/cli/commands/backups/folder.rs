@@ -5,7 +5,7 @@ use super::inventory::Files;
 use super::label::Label;
 use super::name::{BackupName, Checksum};
 use crate::cli::client::ApiClient;
-use crate::cli::commands::export::Export;
+use crate::cli::commands::export::reading::Export;
 use crate::cli::error::{CommandError, CommandResult, failed};
 use crate::core::store::Lineage;
 use crate::sys::folder;

@@ -4,7 +4,7 @@ use super::account::say;
 use super::folder::{Folder, Tally, unwritable};
 use super::name::BackupName;
 use crate::cli::commands::atomic_file::AtomicFile;
-use crate::cli::commands::export::{Defaults, Export};
+use crate::cli::commands::export::reading::{Defaults, Export};
 use crate::cli::error::CommandResult;
 use crate::sys::clock;
 use std::io::ErrorKind;

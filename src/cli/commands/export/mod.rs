@@ -1,11 +1,9 @@
 //! `export`: prints the keys and values as NDJSON, or writes them to a file.
 
-mod marks;
-mod reading;
+pub mod marks;
+pub mod reading;
 
-pub use self::marks::{FIRST_MARK, LAST_MARK};
-pub use self::reading::{Defaults, Export};
-
+use self::reading::{Defaults, Export};
 use super::atomic_file::AtomicFile;
 use super::restore::has_keys_that_the_map_lacks;
 use crate::cli::client::ApiClient;

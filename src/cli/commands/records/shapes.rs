@@ -9,7 +9,7 @@
 use super::wrappers::{WRAPPER_WARNING, has_wrapper};
 use crate::api::json_input::Json;
 use crate::cli::commands::backups::label::{GROUP_MEMBER, LOSS_MEMBER};
-use crate::cli::commands::export::{FIRST_MARK, LAST_MARK};
+use crate::cli::commands::export::marks::{FIRST_MARK, LAST_MARK};
 use crate::cli::error::CommandResult;
 use crate::core::store::Timestamp;
 use std::borrow::Cow;

@@ -10,7 +10,7 @@ use crate::cli::commands::backups::folder::{Condition, Folder};
 use crate::cli::commands::backups::inventory::Files;
 use crate::cli::commands::backups::name::BackupName;
 use crate::cli::commands::backups::saving::{Saving, save};
-use crate::cli::commands::export::Export;
+use crate::cli::commands::export::reading::Export;
 use crate::cli::error::{CommandError, CommandResult, failed};
 use crate::cli::output::{note, reassure};
 use std::path::Path;
