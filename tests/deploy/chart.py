@@ -48,14 +48,13 @@ OWN_VALUES = {
     "CLUSTER": "group",
     "GOSSIP_KEY_FILE": "encryption.existingSecret",
     "GOSSIP_KEY_MODE": "encryption.mode",
-    "MAX_STORE_BYTES": "maxStoreBytes",
     "DEFAULTS_DIR": "defaults",
     "SNAPSHOT_FILE": "snapshots.enabled",
     "LOG_CHANGES": "logChanges",
 }
 
-# With those that the chart derives.
-OWN_SETTINGS = {*OWN_VALUES, "MY_POD_IP", "MY_POD_NAME", "MY_POD_NAMESPACE", "MY_JOB_NAME"}
+# With the one that is best left out, and those that the chart derives.
+OWN_SETTINGS = {*OWN_VALUES, "MAX_STORE_BYTES", "MY_POD_IP", "MY_POD_NAME", "MY_POD_NAMESPACE", "MY_JOB_NAME"}
 
 # Variables that only Kubernetes reads, to put the names in DNS together.
 PARTS_OF_NAMES = {"MY_POD_SERVICE", "MY_POD_READY_SERVICE", "GOSSIP_SERVICE"}
@@ -73,11 +72,15 @@ MISTAKES = [
     ({"group": "My.Shop"}, "group"),
     ({"maxStoreBytes": "16MB", "memory": "64Mi"}, "maxStoreBytes"),
     ({"maxStoreBytes": "16m", "memory": "64Mi"}, "Mi or Gi for powers of 1024"),
-    ({"maxStoreBytes": "16MiB"}, "memory"),
+    ({"maxStoreBytes": "16MiB"}, "set gossip-sidecar.memory"),
+    ({"maxStoreBytes": 8 * 1024 * 1024 + 1}, "set gossip-sidecar.memory"),
+    ({"maxStoreBytes": 0}, "maxStoreBytes"),
+    *(({"settings": {"MAX_STORE_BYTES": it}}, "follows from gossip-sidecar.memory") for it in ["auto", "16MiB"]),
     ({"logChanges": "flags/"}, "logChanges"),
     ({"logChanges": ["flags/*"]}, "logChanges"),
     ({"memory": "64m"}, "memory"),
-    ({"settings": {"MAX_VALUE_BYTES": "4MiB"}}, "MAX_VALUE_BYTES"),
+    ({"settings": {"MAX_VALUE_BYTES": "4MiB"}}, "with MAX_VALUE_BYTES, set gossip-sidecar.memory"),
+    ({"settings": {"MAX_CONNECTIONS": 2000}}, "with MAX_CONNECTIONS, set gossip-sidecar.memory"),
     ({"settings": {"TOMBSTONE_TLL": "1h"}}, "TOMBSTONE_TLL"),
     ({"settings": {"TOMBSTONE_TTL": 3600}}, "TOMBSTONE_TTL"),
     ({"settings": {"TOMBSTONE_TTL": "0s"}}, "TOMBSTONE_TTL"),
@@ -177,8 +180,14 @@ def settings_of(objects):
     return {name: value for name, value in variables.items() if name not in PARTS_OF_NAMES}
 
 
-def needed_memory(objects):
-    return run(BINARY, "sizing", env=settings_of(objects)).splitlines()[-1].split()[0] + "Mi"
+def size_and_memory(objects):
+    """The sidecar's MAX_STORE_BYTES, its request and its limit."""
+    resources = sidecar_of(objects)["resources"]
+    return [settings_of(objects).get("MAX_STORE_BYTES"), resources["requests"]["memory"], resources["limits"]["memory"]]
+
+
+def needed_memory(objects, **settings):
+    return run(BINARY, "sizing", env=settings_of(objects) | settings).splitlines()[-1].split()[0] + "Mi"
 
 
 class Chart:
@@ -356,16 +365,26 @@ def test_memory(chart):
     for choice in itertools.product([False, True], repeat=len(features)):
         values = {name: value for feature in itertools.compress(features, choice) for name, value in feature.items()}
         objects = chart.render(values)
-        memory = [it["memory"] for it in sidecar_of(objects)["resources"].values()]
-        chart.same(f"the memory is what sizing prints: {list(values)}", memory, [needed_memory(objects)] * 2)
+        chart.same(f"the size follows from the usual memory: {list(values)}", size_and_memory(objects), [None, "32Mi", "32Mi"])
+        chart.same(f"that is enough for 8 MiB: {list(values)}", needed_memory(objects, MAX_STORE_BYTES="8MiB"), "32Mi")
 
-    usual = sidecar_of(chart.render({}))["resources"]
-    chart.same("4Mi is the usual size", sidecar_of(chart.render({"maxStoreBytes": "4Mi"}))["resources"], usual)
+    for given, size in [("", None), (None, None), ("auto", None), ("4MiB", "4MiB"), ("8Mi", "8Mi"), (8388608, "8388608")]:
+        chart.same(f"maxStoreBytes {given!r} needs no memory", size_and_memory(chart.render({"maxStoreBytes": given})), [size, "32Mi", "32Mi"])
 
     settings = {"MAX_KEY_BYTES": "2k", "MAX_VALUE_BYTES": "1.5Mi", "GUEST": "False"}
     objects = chart.render({"maxStoreBytes": "16Mi", "memory": "64MiB", "settings": settings, "mirror": [{"prefix": "a/"}]})
     limits = [containers_of(objects)[name]["resources"]["limits"]["memory"] for name in ["gossip-sidecar", "gossip-mirror"]]
     chart.same("sizes in either spelling suit both Kubernetes and the program", [limits, bool(needed_memory(objects))], [["64Mi", "38Mi"], True])
+
+
+def test_one_number_enlarges_the_map(chart):
+    [promised] = re.findall(r"the map needs more than 8 MiB.* here (\d+) MiB", TEXT)
+    values = advice("the map needs more")
+    [number] = values.values()
+    objects = chart.render(values)
+
+    chart.same("the page's value sets the request and the limit, and no size", size_and_memory(objects), [None, number, number])
+    chart.same(f"that limit gives {promised} MiB", needed_memory(objects, MAX_STORE_BYTES=f"{promised}MiB"), number)
 
 
 def test_defaults_that_are_copied_from_the_help(chart):

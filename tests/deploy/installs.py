@@ -78,7 +78,6 @@ DIFFERENCES = {
         "env.READY_TIMEOUT": "2m",
         "startupProbe.failureThreshold": 900,
         # It holds any usual map.
-        "env.MAX_STORE_BYTES": "256MiB",
         "resources.limits.memory": "512Mi",
         # These are the pod's.
         **dict.fromkeys(f"securityContext.{field}" for field in ["runAsNonRoot", "runAsUser", "seccompProfile"]),
@@ -196,6 +195,15 @@ def test_every_install_has_a_key(installs):
         same(f"{name} reads its key from the group's Secret", volume["secret"], {"secretName": f"{container['env']['CLUSTER']}-gossip"})
         same(f"{name} requires the key", container["env"].get("GOSSIP_KEY_MODE") or "require", "require")
         same(f"{name} brings no Secret and no policy", [it for it in objects if it["kind"] in ["Secret", "NetworkPolicy"]], [])
+
+
+def test_the_memory_limit_decides_every_maps_size(installs):
+    for name, objects in installs.items():
+        same(f"{name} sets no MAX_STORE_BYTES", "MAX_STORE_BYTES" in str(objects), False)
+
+    # The chart sets it on request, and the alerts and the dashboard name it in their advice.
+    texts = {path: text for path, text in supplied_files().items() if not path.startswith(("deploy/helm/", "deploy/monitoring/"))}
+    same("nor does any component", [path for path, text in texts.items() if "MAX_STORE_BYTES" in text], [])
 
 
 def test_no_file_contains_a_key(_):

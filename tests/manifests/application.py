@@ -2,7 +2,7 @@
 
 import yaml
 from harness import ROOT
-from harness.manifests import pod_of
+from harness.manifests import init_container, pod_of
 from harness.pages import blocks
 from harness.report import check
 
@@ -37,6 +37,11 @@ def shop(name="my-shop", metadata=None, **pod_fields):
     deployment["spec"]["selector"] = {"matchLabels": {"app": name}}
     pod_of(deployment)["spec"].update(pod_fields)
     return deployment
+
+
+def memory_of(workload):
+    """The sidecar's request and limit."""
+    return [init_container(workload)["resources"][it]["memory"] for it in ["requests", "limits"]]
 
 
 def check_refusal(text, done, words):

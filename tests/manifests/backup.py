@@ -1,12 +1,11 @@
 """The component deploy/backup finds its group by itself, and leaves everything else alone.
 
-Usage: tests/manifests/backup.py BINARY    Needs PyYAML, kubernetes-validate, and kubectl or kustomize.
+Usage: tests/manifests/backup.py    Needs PyYAML, kubernetes-validate, and kubectl or kustomize.
 The last line is the verdict: "backup: N passed, N failed".
 """
 
 import os
 import re
-import sys
 import tempfile
 import textwrap
 from pathlib import Path
@@ -36,7 +35,6 @@ from harness.manifests import (
 from harness.pages import block
 from harness.report import check, run_tests, same, suite, tests_in
 
-BINARY = sys.argv[1]
 FOLDER = ROOT / "deploy/backup"
 INSTALL = ["sidecar", "backup"]
 IMAGES = [{"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar", "newTag": "9"}]
@@ -199,16 +197,25 @@ def test_the_manuals_other_patches_leave_the_backup_alone():
             same(f"a patch for {patches[0]['target']} leaves the backup alone", found, unpatched)
 
 
-def test_the_backup_has_room_for_the_size_that_the_manual_promises():
-    [mebibytes] = re.findall(r"room for a map of (\d+) MiB", (ROOT / "docs/INSTALL.md").read_text())
-    job, restore = jobs_in(kustomize(layer([shop()], INSTALL)))
+def test_the_backup_has_the_room_that_the_manual_promises():
+    page = " ".join((ROOT / "docs/INSTALL.md").read_text().split())
+    [(largest, *quotas)] = re.findall(r"sidecars with up to (\d+Mi), so a quota must allow limits of (\d+)Mi, and (\d+)Mi", page)
+    found = kustomize(layer([shop()], INSTALL))
+    job, restore = jobs_in(found)
+
     sidecar = {field: value for field, value in init_container(restore).items() if field != "args"}
     same("the restore has the backup's sidecar", sidecar, init_container(job))
-    same("the backup's size limit", settings_of(job)["MAX_STORE_BYTES"], f"{mebibytes}MiB")
+    same("it has that limit, and no fixed size", [sidecar["resources"]["limits"]["memory"], settings_of(job).get("MAX_STORE_BYTES")], [largest, None])
 
-    [needed] = re.findall(r"(\d+) MiB +limits.memory", run(BINARY, "sizing", env=settings_of(job)))
-    given = init_container(job)["resources"]["limits"]["memory"]
-    check(int(given.removesuffix("Mi")) >= int(needed), f"{given} cover that map", f"{needed} MiB are needed")
+    limits = [sum(int(it["resources"]["limits"]["memory"].removesuffix("Mi")) for it in containers_of(pod)) for pod in [job, restore]]
+    same("the quota covers each pod", limits, [int(it) for it in quotas])
+
+    # A run writes the new file before it removes the oldest. Base64 makes a binary value a third larger.
+    [map_mebibytes] = re.findall(r"claim suffices for a map of (\d+) MiB", page)
+    [kept] = [it["value"] for it in pod_of(job)["spec"]["containers"][0]["env"] if it["name"] == "KEEP"]
+    needed = (int(kept) + 1) * int(map_mebibytes) * 4 / 3
+    storage = backup_in(found)[0]["spec"]["resources"]["requests"]["storage"]
+    check(needed <= 1024 * int(storage.removesuffix("Gi")), f"{storage} hold the backups of {map_mebibytes} MiB", f"{needed} MiB are needed")
 
 
 def test_the_upload_and_the_patches_in_the_components_comment_apply():
@@ -234,7 +241,7 @@ def test_the_upload_and_the_patches_in_the_components_comment_apply():
     check(is_pinned, "its image is pulled only once", uploader)
 
     limits = [(it["name"], it["resources"]["limits"]["memory"]) for it in containers_of(restore)]
-    same("the restore fits a small quota", limits, [("gossip-sidecar", "68Mi"), ("keep", "32Mi")])
+    same("the restore fits a small quota", limits, [("gossip-sidecar", "64Mi"), ("keep", "64Mi")])
 
 
 def test_the_manifests_are_complete_without_kustomize():

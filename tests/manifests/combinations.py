@@ -9,13 +9,12 @@ import re
 import sys
 
 import yaml
-from application import PAGES, patch_blocks
+from application import PAGES, memory_of, patch_blocks
 from harness import ROOT
 from harness.commands import attempt, output_of, run
 from harness.manifests import (
     KUSTOMIZE,
     application_in,
-    init_container,
     objects_in,
     render_install,
     repository,
@@ -26,8 +25,10 @@ from harness.pages import (
     CLUSTER_INSTALL,
     ONE_NODE_INSTALL,
     SEVERAL_NODES_INSTALL,
+    UNTOUCHED_NODES_INSTALL,
     block,
     blocks,
+    inline_code,
 )
 from harness.report import check, run_tests, same, suite, tests_in
 
@@ -37,7 +38,7 @@ APPLICATION["metadata"] |= {"namespace": "shop", "labels": {"gossip-sidecar/role
 
 KUSTOMIZATIONS = [it for page in PAGES for it in blocks(page, "yaml") if re.search(r"deploy/sidecar\n(.*\n)*images:", it)]
 PATCHES = [it for it in patch_blocks() if "kind: DaemonSet" not in it]
-LARGER_MAP, DEFAULTS = (block("docs/INSTALL.md", words) for words in ["MAX_STORE_BYTES", "DEFAULTS_DIR"])
+LARGER_MAP, DEFAULTS = (block("docs/INSTALL.md", words) for words in ["&memory", "DEFAULTS_DIR"])
 
 # One patch renames the group's Services, and this one replaces them with those of another group.
 JOIN = block("docs/internals/MANIFESTS.md", "gossip-sidecar/service: my-shop-gossip")
@@ -120,28 +121,46 @@ def test_patches_take_effect_together():
     same("each patch has an effect somewhere", [describe(it) for it in PATCHES if it not in effective], [])
 
 
-def test_the_memory_limits_suffice():
-    def mebibytes(*patches):
-        """What the sidecar is given, and what it needs."""
-        deployment = render_install(kustomization + "".join(patches), APPLICATION)["Deployment", "my-shop"]
-        [needed] = re.findall(r"(\d+) MiB +limits.memory", run(BINARY, "sizing", env=settings_of(deployment)))
-        return int(init_container(deployment)["resources"]["limits"]["memory"].removesuffix("Mi")), int(needed)
-
-    # As its comment says.
-    defaults_without_limit = re.sub(r".*# delete if another patch has a higher limit\n", "", DEFAULTS)
-
-    for kustomization in [CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, ONE_NODE_INSTALL]:
-        for patches in [[LARGER_MAP], [DEFAULTS], [DEFAULTS, LARGER_MAP], [LARGER_MAP, defaults_without_limit]]:
-            given, needed = mebibytes(*patches)
-            check(given >= needed, f"{given} MiB cover {len(patches)} patches after …{describe(kustomization)}", f"{needed} are needed")
+def limit_for(settings):
+    return re.findall(r"(\d+) MiB +limits.memory", run(BINARY, "sizing", env=settings))[0] + "Mi"
 
 
-def test_a_patchs_memory_limit_replaces_that_of_a_component():
-    def limit(*patches):
-        deployment = render_install(SEVERAL_NODES_INSTALL + "".join(patches), APPLICATION)["Deployment", "my-shop"]
-        return init_container(deployment)["resources"]["limits"]["memory"]
+def test_all_components_and_patches_together_keep_the_usual_memory():
+    patches = [it for it in PATCHES if it not in [LARGER_MAP, JOIN]]
+    others = ["allow-peers", "mesh", "tolerate-outages"]
 
-    same("even a lower one", [limit(), limit(LARGER_MAP.replace("68Mi", "20Mi"))], ["33Mi", "20Mi"])
+    for install in [CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL, ONE_NODE_INSTALL]:
+        lines = "".join(f"  - ../gossip-sidecar/deploy/{it}\n" for it in others if f"deploy/{it}\n" not in install)
+        objects = objects_in(render(install.replace("transformers:", lines + "transformers:"), *patches))
+        [deployment] = [it for it in objects if it["kind"] == "Deployment"]
+        settings = settings_of(deployment) | {"LOG_CHANGES": "flags/"}
+
+        name = " ".join(re.findall(r"deploy/(\S+)\n", install.partition("transformers:")[0]))
+        same(f"{name}: the sidecar has defaults, and no fixed size", settings.keys() & {"DEFAULTS_DIR", "MAX_STORE_BYTES"}, {"DEFAULTS_DIR"})
+        same(f"{name}: its memory is unchanged", memory_of(deployment), ["32Mi"] * 2)
+        same(f"{name}: that is enough for 8 MiB", limit_for(settings | {"MAX_STORE_BYTES": "8MiB"}), "32Mi")
+
+
+def test_one_number_enlarges_the_map():
+    [promised] = re.findall(r"This patch allows a map of (\d+) MiB", (ROOT / "docs/INSTALL.md").read_text())
+    [number] = re.findall(r"\d\w*", LARGER_MAP)
+    sidecar = ("Deployment", "my-shop", "spec", "template", "spec", "initContainers", "gossip-sidecar")
+
+    for install in [CLUSTER_INSTALL, SEVERAL_NODES_INSTALL, ONE_NODE_INSTALL]:
+        found = changes(fields(render(install, DEFAULTS)), fields(render(install, LARGER_MAP, DEFAULTS)))
+        expected = {(*sidecar, "resources", it, "memory"): number for it in ["requests", "limits"]}
+        same("the patch sets the request and the limit, and a later one leaves them", found, expected)
+
+        settings = settings_of(render_install(install + LARGER_MAP + DEFAULTS, APPLICATION)["Deployment", "my-shop"])
+        same(f"that limit gives {promised} MiB", limit_for(settings | {"MAX_STORE_BYTES": f"{promised}MiB"}), number)
+
+
+def test_a_setting_goes_beside_the_resources():
+    line = inline_code("docs/INSTALL.md", "env: [")
+    patch = re.sub(r"( +)resources:", rf"\1{line}\n\g<0>", LARGER_MAP)
+    deployment = render_install(CLUSTER_INSTALL + patch, APPLICATION)["Deployment", "my-shop"]
+
+    same("both take effect", [settings_of(deployment)["TOMBSTONE_TTL"], *memory_of(deployment)], ["48h", "64Mi", "64Mi"])
 
 
 with suite("combinations"):

@@ -5,7 +5,7 @@ The last line is the verdict: "own-folder: N passed, N failed".
 """
 
 import yaml
-from application import GROUP_LABEL, documented_patches, shop, workload
+from application import GROUP_LABEL, documented_patches, memory_of, shop, workload
 from harness import ROOT
 from harness.manifests import kustomize, layer, pod_of, selects, settings_of
 from harness.pages import CLUSTER_INSTALL, block
@@ -84,10 +84,10 @@ def test_blue_and_green_go_around_the_install():
 
 
 def test_a_patch_of_the_sidecar_works_only_in_the_installs_folder():
-    [patches] = documented_patches("MAX_STORE_BYTES")
+    [patches] = documented_patches("&memory")
 
     right = deployment(layer([application()], namePrefix="prod-"), install(patches=patches))
-    same("in the install's folder, the patch applies", settings_of(right)["MAX_STORE_BYTES"], "16Mi")
+    same("in the install's folder, the patch applies", memory_of(right), ["64Mi"] * 2)
 
     further_in = deployment(layer([application()], patches=patches), install())
     same("further in, it matches nothing", further_in, deployment(layer([application()]), install()))

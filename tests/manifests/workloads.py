@@ -11,6 +11,7 @@ from application import (
     MESH_ANNOTATIONS,
     SIDECAR_FOR,
     documented_patches,
+    memory_of,
     workload,
 )
 from harness.manifests import (
@@ -121,7 +122,7 @@ def test_references_and_patches_find_the_workloads():
     worker = member()
     pod_of(worker)["metadata"]["labels"][GROUP_LABEL] = "by-hand"
 
-    [patches] = documented_patches("MAX_STORE_BYTES")
+    [patches] = documented_patches("&memory")
     replicas = [{"name": name, "count": 7} for name in ["my-shop", "worker", "cache"]]
     given = [main_workload(), worker, scaler, *BYSTANDERS]
     found = render(layer(given, [*INSTALL, "budget"], patches=patches, replicas=replicas, namePrefix="eu-"))
@@ -131,7 +132,7 @@ def test_references_and_patches_find_the_workloads():
     same("an autoscaler follows a renamed member", found["HorizontalPodAutoscaler/eu-worker"]["spec"]["scaleTargetRef"]["name"], "eu-worker")
     same("`replicas` finds every workload", [it["spec"]["replicas"] for it in [*group, cache]], [7] * 3)
     same("the role decides, not the pods' label", [settings_of(it)["CLUSTER"] for it in group], ["my-shop"] * 2)
-    same("the manual's patch reaches the whole group", [settings_of(it)["MAX_STORE_BYTES"] for it in group], ["16Mi"] * 2)
+    same("the manual's patch reaches the whole group", [memory_of(it) for it in group], [["64Mi"] * 2] * 2)
     same("and no bystander", pod_of(cache), pod_of(BYSTANDERS[0]))
 
     budget = found["PodDisruptionBudget/eu-my-shop-gossip"]["spec"]["selector"]

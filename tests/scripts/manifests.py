@@ -147,6 +147,7 @@ def group_of(documents, name, kind="Deployment"):
     same(f"{name}: nothing else tells them apart", ready["spec"] | {"publishNotReadyAddresses": True}, service["spec"])
     memory = [container["resources"][of]["memory"] for of in ["requests", "limits"]]
     same(f"{name}: the memory is what sizing prints", memory, [f"{sizing(variables)}Mi"] * 2)
+    same(f"{name}: the map's size follows from it", variables.get("MAX_STORE_BYTES"), None)
     for argument in container.get("args", []):
         flag, value = re.sub(r"\$\((\w+)\)", lambda found: variables[found[1]], argument).split("=")
         variables[flag.removeprefix("--").upper().replace("-", "_")] = value
@@ -201,6 +202,7 @@ validate("k8s-deploy.yaml without native sidecars", old, [OLD_VERSION])
 for name, service in yaml.safe_load((ROOT / "compose.yaml").read_text())["services"].items():
     if "mem_limit" in service:
         same(f"compose.yaml: the memory of {name} is what sizing prints", service["mem_limit"], f"{sizing(service['environment'])}m")
+        same(f"compose.yaml: the size of {name} follows from it", service["environment"].get("MAX_STORE_BYTES"), None)
 
 before = one(load("deploy/example/deployment.yaml"), "Deployment")
 merged, problem = kustomize(ROOT / "deploy/example")
@@ -252,18 +254,12 @@ if merged:
             same(f"{name}: the mode", found["GOSSIP_KEY_MODE"], mode or "require")
             same(f"{name}: the rest is there", "SERVICE_DNS_NAME" in found, True)
 
-# `check` reports a limit that is too low, so a setting that the manual suggests has to come with its memory.
-# Each limit covers snapshots and the patches further down the page.
-pasted = "resources: [../example]\ncomponents: [../snapshots]\npatches:\n"
-for block in reversed(re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL | re.MULTILINE)):
-    # The upload changes no sidecar. tests/manifests/backup.py applies it.
-    if "kind: CronJob" in block:
-        continue
-
-    pasted += block
-    with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
-        Path(folder, "kustomization.yaml").write_text(pasted)
-        group_of(kustomize(folder)[0], "the manual's patch of " + re.search(r"name: ([A-Z_]+)", block)[1])
+# The manual's patches together. tests/manifests/combinations.py has the one that raises the memory, and backup.py the upload.
+patches = re.findall(r"^```yaml\n(  - target:.*?)^```", (ROOT / "docs/INSTALL.md").read_text(), re.DOTALL | re.MULTILINE)
+with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
+    pasted = "".join(it for it in patches if "kind: CronJob" not in it and "&memory" not in it)
+    Path(folder, "kustomization.yaml").write_text(f"resources: [../example]\ncomponents: [../snapshots]\npatches:\n{pasted}")
+    same("the manual's patches reach the sidecar", "DEFAULTS_DIR" in group_of(kustomize(folder)[0], "the manual's patches"), True)
 
 # An overlay's own METRICS_BIND must not close the probes' port.
 with tempfile.TemporaryDirectory(dir=DEPLOY_COPY) as folder:
