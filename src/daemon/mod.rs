@@ -8,7 +8,7 @@ mod reload;
 mod drain;
 
 use crate::config::Config;
-use crate::node::{Key, MemoryBudget, SecretFile, SecretKind};
+use crate::node::{Key, MapSize, SecretFile, SecretKind};
 use crate::sys::signals::Signals;
 use start::Running;
 use std::io;
@@ -51,7 +51,7 @@ pub fn serve(config: Config, secrets: Secrets, on_ready: &dyn Fn(&Config)) -> io
 
 /// The memory that a container with these settings needs, as a table.
 pub fn sizing(config: &Config) -> String {
-    MemoryBudget::of(config).text()
+    MapSize::of(config).table()
 }
 
 /// The token that the command line sends: the first of `API_TOKEN_FILE` or, if that is unset, of

@@ -42,6 +42,8 @@ pub enum Rejection {
     UnknownFormat,
     OtherCluster,
     TooLarge,
+    /// The map in the file does not fit into the container's memory.
+    ExceedsMemory,
     /// The file does not fit into the store beside the newer files, or beside the running map.
     CrowdedOut,
     Unreadable(io::Error),
@@ -65,7 +67,7 @@ impl Rejection {
 
     /// Whether the file cannot be used until the pod is started with other settings.
     pub fn is_due_to_setting(&self) -> bool {
-        matches!(self, Self::OtherCluster | Self::TooLarge)
+        matches!(self, Self::OtherCluster | Self::TooLarge | Self::ExceedsMemory)
     }
 }
 
@@ -76,7 +78,8 @@ impl fmt::Display for Rejection {
             Self::UnknownFormat => "it is not a snapshot in a format that this version knows",
             Self::OtherCluster => "it belongs to another CLUSTER",
             Self::TooLarge => "it does not fit into MAX_STORE_BYTES",
-            Self::CrowdedOut => "it does not fit into MAX_STORE_BYTES beside the newer keys",
+            Self::ExceedsMemory => "it does not fit into the container's memory limit",
+            Self::CrowdedOut => "it does not fit into the map beside the newer keys",
             Self::TooOld => "it has writes that this pod lacks, and only a start can merge them, \
                              since they are not dated within the last half of TOMBSTONE_TTL",
             Self::DamagedJournal => "the journal is damaged, so some changes are missing",

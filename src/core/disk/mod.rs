@@ -23,7 +23,7 @@ mod saver;
 pub use backup::{BadJournal, read_records};
 pub use contents::Rejection;
 pub use journal::is_journal;
-pub use restore::{FoundFiles, restore};
+pub use restore::{FoundFiles, LacksMemoryFor, restore};
 pub use saver::{Notice, SaveOutcome, SaveReason, Saver, SaverHost, VolumeLock};
 pub use snapshot::{SNAPSHOT_BUFFER_BYTES, SNAPSHOT_STEP_BYTES, SnapshotWriter, is_snapshot};
 pub use unready_marker::{SnapshotStatus, UnreadyMarker};

@@ -11,7 +11,8 @@ use super::history::History;
 use super::progress::Progress;
 use super::volume::{ASIDE, CURRENT, DAMAGE_MARKER, FileId, Volume, journal_of};
 use crate::core::store::{
-    Entry, Lineage, Merged, NodeRevision, SeenVersions, Store, Timestamp, Version, WallTime,
+    Entry, FileBound, Lineage, Merged, NodeRevision, SeenVersions, Store, Timestamp, Version,
+    WallTime,
 };
 
 /// Runs one step on the store that is being filled. The volume is never touched within a step, so
@@ -54,6 +55,10 @@ impl FoundFiles {
     }
 }
 
+/// The name of a snapshot that the node cannot start without, and has no memory for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LacksMemoryFor(pub &'static str);
+
 /// Reads all usable snapshots and their journals into a store that is empty at first. Changes
 /// nothing on the volume. If there were any files, it returns the processes that wrote them, for
 /// [`Rejoin::resume_from_disk`](crate::core::gossip::Rejoin::resume_from_disk).
@@ -63,7 +68,7 @@ pub fn restore(
     with_store: WithStore<'_>,
     empty_store: &dyn Fn() -> Store,
     wall: WallTime,
-) -> (Option<Vec<NodeRevision>>, FoundFiles) {
+) -> Result<(Option<Vec<NodeRevision>>, FoundFiles), LacksMemoryFor> {
     // The current files are read last. If their writer removes an `.aside` file meanwhile, it has
     // first saved that file's entries in the current files.
     let mut names = ASIDE.to_vec();
@@ -77,14 +82,24 @@ pub fn restore(
     let mut rejected = Vec::new();
     let (loader, files) = loop {
         let ids: Vec<_> = names.iter().map(|name| volume.identify(name)).collect();
-        let (left_out, why) = match load(volume, &names, cluster, with_store, wall) {
+        let (index, why) = match load(volume, &names, cluster, with_store, wall) {
             Ok(loaded) => break loaded,
-            Err((index @ 1.., Rejection::TooLarge)) => {
-                let oldest = find_oldest(volume, &names[..=index], cluster, with_store);
-                (oldest, Rejection::CrowdedOut)
-            }
             Err(failure) => failure,
         };
+
+        let lacks_memory = matches!(why, Rejection::ExceedsMemory);
+        let (left_out, why) = match why {
+            Rejection::TooLarge | Rejection::ExceedsMemory if index > 0 => {
+                (find_oldest(volume, &names[..=index], cluster, with_store), Rejection::CrowdedOut)
+            }
+            why => (index, why),
+        };
+
+        // An old `.aside` file must not keep the application down, and stays where it is. Leaving
+        // out the current files would set them aside, and serve a part of the map or none of it.
+        if lacks_memory && (names[left_out] == CURRENT || names.len() == 1) {
+            return Err(LacksMemoryFor(names[left_out]));
+        }
 
         rejected.push(Rejected { name: names.remove(left_out), snapshot: ids[left_out], why });
         with_store(&mut |store| *store = empty_store());
@@ -112,7 +127,7 @@ pub fn restore(
 
     let read = files.into_iter().map(|(pair, _)| pair).collect();
     let has_damage_marker = volume.identify(DAMAGE_MARKER).is_some();
-    (former_ids, FoundFiles { read, rejected, has_damage_marker })
+    Ok((former_ids, FoundFiles { read, rejected, has_damage_marker }))
 }
 
 type ReadFiles = Vec<(FilePair, History)>;
@@ -300,7 +315,10 @@ impl Loader {
         match store.restore(record, self.wall) {
             // A part of the map is worse than none. The file's `seen` lines would tell the peers
             // that we once had the other keys too, so the peers would take those for deleted.
-            Merged::Full(_) => Err(Rejection::TooLarge),
+            Merged::Full(_) => Err(match store.capacity().file_bound {
+                FileBound::Setting(_) => Rejection::TooLarge,
+                FileBound::Memory(_) => Rejection::ExceedsMemory,
+            }),
             _ => Ok(()),
         }
     }

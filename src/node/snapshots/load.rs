@@ -6,15 +6,18 @@
 
 use super::folder::SnapshotFolder;
 use crate::config::Config;
-use crate::core::disk::{FoundFiles, restore};
+use crate::core::disk::{FoundFiles, LacksMemoryFor, Volume, restore};
 use crate::core::store::{SaveInterval, Store};
 use crate::node::from_config::empty_store;
 use crate::node::state::{Node, wall_time};
 use crate::sys::sync::lock;
 use std::sync::Mutex;
+use std::time::Duration;
 
 /// How long the reading may stand still. The rest of a startup probe's 30 s is for the peers.
 const STALL_MS: u64 = 5_000;
+
+const LOOK_AGAIN_EVERY: Duration = Duration::from_secs(1);
 
 /// The store that is being filled, shared between the snapshot thread and the main thread.
 #[derive(Default)]
@@ -42,20 +45,28 @@ impl Loading {
 
     /// Reads the files into the node's store. Returns `None` if peers have filled that store first.
     /// The saver then merges the files like those of another pod.
-    pub fn finish(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
+    pub fn finish(
+        &self,
+        node: &Node,
+        folder: &mut SnapshotFolder,
+    ) -> Result<Option<FoundFiles>, LacksMemoryFor> {
         while is_untouched(&node.store()) {
-            if let Some(found) = self.read(node, folder) {
-                return Some(found);
+            if let Some(result) = self.read(node, folder) {
+                return result.map(Some);
             }
             self.begin(node);
         }
 
         lock(&self.state).store = None;
-        None
+        Ok(None)
     }
 
     /// Returns `None` if the attempt was given up.
-    fn read(&self, node: &Node, folder: &mut SnapshotFolder) -> Option<FoundFiles> {
+    fn read(
+        &self,
+        node: &Node,
+        folder: &mut SnapshotFolder,
+    ) -> Option<Result<FoundFiles, LacksMemoryFor>> {
         // The clocks are read once. To a store that knew a later time, this one would precede its
         // start, and a later uptime would look like a step of the wall clock.
         let wall = wall_time();
@@ -74,15 +85,19 @@ impl Loading {
             state.has_advanced = true;
             state.store.as_mut().map(step);
         };
-        let (former_ids, found) = restore(folder, &node.config.cluster, with_store, &empty, wall);
+        let result = restore(folder, &node.config.cluster, with_store, &empty, wall);
 
         let restored = lock(&self.state).store.take()?;
+        let (former_ids, found) = match result {
+            Ok(read) => read,
+            Err(lack) => return Some(Err(lack)),
+        };
         let mut store = Some(node.store()).filter(|store| is_untouched(store))?;
         if let Some(former_ids) = former_ids {
             let interval = save_interval(&node.config);
             node.state().rejoin.resume_from_disk(&mut store, restored, former_ids, interval);
         }
-        Some(found)
+        Some(Ok(found))
     }
 
     /// Frees the store if the reading stands still, or if peers have been quicker. In the first
@@ -102,6 +117,24 @@ impl Loading {
         if is_stalled || has_other_entries {
             state.store = None;
         }
+    }
+}
+
+/// Returns when the snapshot that did not fit into `limit_bytes` may fit after all: the pod was
+/// resized, or the file was replaced or deleted.
+pub fn wait_for_another_try(
+    node: &Node,
+    folder: &mut SnapshotFolder,
+    name: &str,
+    limit_bytes: Option<u64>,
+) {
+    let file = folder.identify(name);
+    while node.memory.limit_bytes() == limit_bytes
+        && folder.identify(name) == file
+        // After a stall, a peer may still bring the map, which then has to be saved.
+        && is_untouched(&node.store())
+    {
+        std::thread::sleep(LOOK_AGAIN_EVERY);
     }
 }
 

@@ -9,6 +9,7 @@ use crate::core::disk::{CURRENT, FoundFiles, Notice, Rejection, SaveReason, Save
 use crate::node::metrics::Counter;
 use crate::node::state::Node;
 use crate::sys::limiter::Limiter;
+use crate::text::units::readable_size;
 use std::io;
 
 const WARNINGS_A_MINUTE: u32 = 1;
@@ -40,6 +41,18 @@ impl<'a> Reporter<'a> {
             damage: None,
             faults: Vec::new(),
         }
+    }
+
+    pub fn report_lack_of_memory(&self, name: &str) {
+        let limit = readable_size(self.node.memory.limit_bytes().unwrap_or_default());
+        let message = format!(
+            "not ready, since the snapshot {} does not fit into the memory limit of {limit}; the \
+             file stays as it is",
+            self.path(name)
+        );
+
+        self.node.incidents.note(ProblemKind::MemoryLimit, message.clone(), NEVER_MS);
+        log::warn!("{message}; raise that limit");
     }
 
     /// Reports what the start has found.

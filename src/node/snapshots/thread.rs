@@ -1,11 +1,12 @@
 //! The snapshot thread: loads the files once, and then saves whenever a save is due or requested.
 
 use super::folder::{FileLock, SnapshotFolder};
-use super::load::{Loading, save_interval};
+use super::load::{Loading, save_interval, wait_for_another_try};
 use super::report::Reporter;
+use crate::api::problems::ProblemKind;
 use crate::core::disk::{
-    CURRENT, SaveOutcome, SaveReason, Saver, SaverHost, SnapshotStatus, UnreadyMarker, Volume,
-    VolumeLock,
+    CURRENT, LacksMemoryFor, SaveOutcome, SaveReason, Saver, SaverHost, SnapshotStatus,
+    UnreadyMarker, Volume, VolumeLock,
 };
 use crate::core::store::{NodeRevision, Store, WallTime};
 use crate::node::state::{Node, wall_time};
@@ -46,27 +47,31 @@ impl<'a> SnapshotThread<'a> {
 
         // When the thread restarts after a panic, the store has been loaded already.
         let is_loading = node.state().lifecycle.is_loading();
-        if is_loading {
-            loading.begin(node);
-        }
-
-        // The lock comes before reading: once we hold it, the previous holder has finished writing.
         let mut folder = SnapshotFolder::of(path);
-        let (file_lock, mut tested) = match FileLock::request(&folder) {
-            Ok(file_lock) => (Some(file_lock), Ok(())),
-            Err(error) => (None, Err(error)),
+        let mut reporter = Reporter::new(node, folder.clone());
+
+        let (file_lock, tested, found) = loop {
+            if is_loading {
+                loading.begin(node);
+            }
+
+            // The lock comes before reading: once we hold it, its last holder has finished writing.
+            let (file_lock, tested) = request_lock(&mut folder);
+            let limit_bytes = node.memory.limit_bytes();
+            match if is_loading { loading.finish(node, &mut folder) } else { Ok(None) } {
+                Ok(found) => break (file_lock, tested, found),
+                Err(LacksMemoryFor(name)) => {
+                    // On a shared volume, another pod may have to save meanwhile.
+                    drop(file_lock);
+                    node.state().lifecycle.note_too_large_file();
+                    reporter.report_lack_of_memory(name);
+                    wait_for_another_try(node, &mut folder, name, limit_bytes);
+                }
+            }
         };
 
-        // The holder tests the volume now, so that a broken one is reported while somebody is still
-        // reading the log.
+        node.incidents.withdraw(ProblemKind::MemoryLimit);
         let has_lock = file_lock.as_ref().is_some_and(FileLock::is_ours);
-        if has_lock {
-            folder.remove_unfinished(0);
-            tested = folder.test_writing();
-        }
-
-        let mut reporter = Reporter::new(node, folder.clone());
-        let found = if is_loading { loading.finish(node, &mut folder) } else { None };
         reporter.report_working();
         found.iter().for_each(|found| reporter.report_found(found));
         let found = found.unwrap_or_default();
@@ -230,6 +235,19 @@ impl<'a> SnapshotThread<'a> {
         self.saver.take_over(host);
         self.folder.remove_unfinished(0);
         Ok(())
+    }
+}
+
+/// Also returns whether the volume works. The lock's holder tests that now, so that a broken one is
+/// reported while somebody is still reading the log.
+fn request_lock(folder: &mut SnapshotFolder) -> (Option<FileLock>, io::Result<()>) {
+    match FileLock::request(folder) {
+        Ok(file_lock) if file_lock.is_ours() => {
+            folder.remove_unfinished(0);
+            (Some(file_lock), folder.test_writing())
+        }
+        Ok(file_lock) => (Some(file_lock), Ok(())),
+        Err(error) => (None, Err(error)),
     }
 }
 

@@ -119,8 +119,8 @@ impl Source {
     fn doubt(&self) -> Option<&'static str> {
         if self.is_full {
             return Some(
-                "the map does not fit into the sidecar's MAX_STORE_BYTES; raise that, and the \
-                 memory limit",
+                "the map does not fit into the sidecar; raise its memory limit, and \
+                 MAX_STORE_BYTES if it is set",
             );
         }
         self.map.may_lack_keys.then_some(LACKS_KEYS)

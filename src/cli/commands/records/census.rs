@@ -87,7 +87,7 @@ impl<Tag: PartialEq> Census<Tag> {
         self.costs.len() + self.further_keys
     }
 
-    /// What the keys count against `MAX_STORE_BYTES`.
+    /// What the keys count against the map's size.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -29,7 +29,7 @@ pub struct Item {
 }
 
 impl Item {
-    /// What the key counts against `MAX_STORE_BYTES`.
+    /// What the key counts against the map's size.
     pub fn cost(&self) -> u64 {
         cost_of(self.key.len(), self.value.len(), self.ttl.is_some())
     }

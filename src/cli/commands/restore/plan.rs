@@ -50,7 +50,7 @@ impl Plan {
         if writes.bytes() > room_bytes {
             return Err(failed(format!(
                 "the keys to restore need {} bytes, and the map has room for {room_bytes}: raise \
-                 MAX_STORE_BYTES and the memory limit",
+                 the pods' memory limit, and MAX_STORE_BYTES if it is set",
                 writes.bytes()
             )));
         }

@@ -58,7 +58,7 @@ impl Writes {
         self.census.keys()
     }
 
-    /// What the keys count against `MAX_STORE_BYTES`.
+    /// What the keys count against the map's size.
     pub fn bytes(&self) -> u64 {
         self.census.bytes()
     }

@@ -332,7 +332,8 @@ impl DirtyChanges {
         host.ask(|store, _| {
             // The margin is for the entries that arrive during the append.
             let max_bytes = store.size().max_bytes;
-            let safe_bytes = restorable_bytes(max_bytes) - max_bytes / 8;
+            let most_bytes = restorable_bytes(max_bytes).min(store.capacity().file_bound.bytes());
+            let safe_bytes = most_bytes.saturating_sub(max_bytes / 8);
             let dropped_bytes = store.dirty.dropped().bytes;
 
             Self {
