@@ -369,7 +369,8 @@ def test_memory(chart):
         chart.same(f"that is enough for 8 MiB: {list(values)}", needed_memory(objects, MAX_STORE_BYTES="8MiB"), "32Mi")
 
     for given, size in [("", None), (None, None), ("auto", None), ("4MiB", "4MiB"), ("8Mi", "8Mi"), (8388608, "8388608")]:
-        chart.same(f"maxStoreBytes {given!r} needs no memory", size_and_memory(chart.render({"maxStoreBytes": given})), [size, "32Mi", "32Mi"])
+        objects = chart.render({"maxStoreBytes": given})
+        chart.same(f"maxStoreBytes {given!r} is accepted without `memory`", size_and_memory(objects), [size, "32Mi", "32Mi"])
 
     settings = {"MAX_KEY_BYTES": "2k", "MAX_VALUE_BYTES": "1.5Mi", "GUEST": "False"}
     objects = chart.render({"maxStoreBytes": "16Mi", "memory": "64MiB", "settings": settings, "mirror": [{"prefix": "a/"}]})

@@ -205,7 +205,8 @@ def test_the_backup_has_the_room_that_the_manual_promises():
 
     sidecar = {field: value for field, value in init_container(restore).items() if field != "args"}
     same("the restore has the backup's sidecar", sidecar, init_container(job))
-    same("it has that limit, and no fixed size", [sidecar["resources"]["limits"]["memory"], settings_of(job).get("MAX_STORE_BYTES")], [largest, None])
+    same("it has the largest limit of a group's sidecars", sidecar["resources"]["limits"]["memory"], largest)
+    same("and no fixed size", settings_of(job).get("MAX_STORE_BYTES"), None)
 
     limits = [sum(int(it["resources"]["limits"]["memory"].removesuffix("Mi")) for it in containers_of(pod)) for pod in [job, restore]]
     same("the quota covers each pod", limits, [int(it) for it in quotas])
@@ -215,7 +216,7 @@ def test_the_backup_has_the_room_that_the_manual_promises():
     [kept] = [it["value"] for it in pod_of(job)["spec"]["containers"][0]["env"] if it["name"] == "KEEP"]
     needed = (int(kept) + 1) * int(map_mebibytes) * 4 / 3
     storage = backup_in(found)[0]["spec"]["resources"]["requests"]["storage"]
-    check(needed <= 1024 * int(storage.removesuffix("Gi")), f"{storage} hold the backups of {map_mebibytes} MiB", f"{needed} MiB are needed")
+    check(needed <= 1024 * int(storage.removesuffix("Gi")), f"{storage} hold those backups", f"{needed} MiB are needed")
 
 
 def test_the_upload_and_the_patches_in_the_components_comment_apply():

@@ -136,7 +136,7 @@ def test_all_components_and_patches_together_keep_the_usual_memory():
         settings = settings_of(deployment) | {"LOG_CHANGES": "flags/"}
 
         name = " ".join(re.findall(r"deploy/(\S+)\n", install.partition("transformers:")[0]))
-        same(f"{name}: the sidecar has defaults, and no fixed size", settings.keys() & {"DEFAULTS_DIR", "MAX_STORE_BYTES"}, {"DEFAULTS_DIR"})
+        same(f"{name}: it has defaults, and no fixed size", settings.keys() & {"DEFAULTS_DIR", "MAX_STORE_BYTES"}, {"DEFAULTS_DIR"})
         same(f"{name}: its memory is unchanged", memory_of(deployment), ["32Mi"] * 2)
         same(f"{name}: that is enough for 8 MiB", limit_for(settings | {"MAX_STORE_BYTES": "8MiB"}), "32Mi")
 

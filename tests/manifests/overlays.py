@@ -18,6 +18,7 @@ from application import (
     SIDECAR_FOR,
     check_refusal,
     documented_patches,
+    memory_of,
     workload,
 )
 from harness import ROOT
@@ -250,9 +251,13 @@ def test_the_ready_service_goes_with_patches():
 
 def test_documented_patches_apply_to_every_kind():
     patches = [it for it in documented_patches("env:") if "kind" not in it[0]["target"]]
-    same("the documents have patches for the sidecar", len(patches) >= 3, True)
+    [larger_map] = documented_patches("&memory")
+    same("the documents have patches for the sidecar's settings", len(patches) >= 2, True)
 
     for kind, sidecar in SIDECAR_FOR.items():
+        enlarged = one(render([workload(kind)], [sidecar], patches=larger_map), kind)
+        same(f"the documented patch of the memory applies to a {kind}", memory_of(enlarged), ["64Mi"] * 2)
+
         unpatched = one(render([workload(kind)], [sidecar]), kind)
         for patch in patches:
             [variable] = yaml.safe_load(patch[0]["patch"])["spec"]["template"]["spec"]["initContainers"][0]["env"]
