@@ -4,8 +4,9 @@
 #
 # Usage: tests/vm/run.sh BINARY [PATTERN [SECONDS]]
 #   PATTERN  picks cases by their names, such as large-uploads
-#   SECONDS  how long the case bad-habits lasts on the guest's clock [20]; each 60 also add an outage to the case nfs
-# The case forty-pods takes minutes, so it runs only if PATTERN picks it, or with 600 SECONDS or more, as in `./test.sh all`.
+#   SECONDS  how long the habits last on the guest's clock [20]; each 60 also add an outage to the case nfs
+# The cases forty-pods, habits-oversized and habits-twice-the-limit take minutes, so they run only if PATTERN picks them, or with
+# 600 SECONDS or more, as in `./test.sh all`.
 # Needs rustc, PYTHON [python3] with PyYAML, and the tools that ./test.sh lists for vm. SEED repeats the cuts' delays,
 # and which cases have four workers. KERNELS [linux-6.1] names the kernels on which the cases about memory run.
 here=$(dirname "${BASH_SOURCE[0]}")
@@ -65,6 +66,12 @@ power_cuts() {
     boot "power-cuts, at last" -d "$disk" guest restore "$cuts"
 }
 
+# is_picked_long_case NAME: these take minutes each.
+is_picked_long_case() { [[ $1 =~ $pattern && ($pattern != . || $seconds -ge $long_run_seconds) ]]; }
+
+# bad_habits NAME KERNEL TIMES_THE_LIMIT [FLAG]...
+bad_habits() { boot "$1, $2" -k "$2" -t $((900 + 30 * seconds)) env HTTP_THREADS=4 guest bad-habits "$seconds" "${@:3}"; }
+
 # Each case has one worker or four, in turn.
 turn=$RANDOM
 for kernel in ${KERNELS:-linux-6.1}; do
@@ -72,12 +79,11 @@ for kernel in ${KERNELS:-linux-6.1}; do
         workers=$((turn++ % 2 ? 1 : 4))
         [[ ! $name =~ $pattern ]] || boot "$name, $kernel, HTTP_THREADS=$workers" -k "$kernel" env "HTTP_THREADS=$workers" guest "$name"
     done
-    [[ ! bad-habits =~ $pattern ]] ||
-        boot "bad-habits, $kernel" -k "$kernel" -t $((900 + 30 * seconds)) env HTTP_THREADS=4 guest bad-habits "$seconds"
+    [[ ! bad-habits =~ $pattern ]] || bad_habits bad-habits "$kernel" 1
+    ! is_picked_long_case habits-oversized || bad_habits habits-oversized "$kernel" 1 --max-store-bytes 64MiB
+    ! is_picked_long_case habits-twice-the-limit || bad_habits habits-twice-the-limit "$kernel" 2
 done
-if [[ forty-pods =~ $pattern && ($pattern != . || $seconds -ge $long_run_seconds) ]]; then
-    boot forty-pods -t 3600 env HTTP_THREADS=4 guest forty-pods
-fi
+! is_picked_long_case forty-pods || boot forty-pods -t 3600 env HTTP_THREADS=4 guest forty-pods
 if [[ oversized-map =~ $pattern ]]; then
     new_disk
     boot oversized-map -d "$disk" env HTTP_THREADS=4 guest oversized-map

@@ -37,7 +37,7 @@ uncompress_kernel() {
     if [ "$(od -An -tx1 -N1 "$work/payload")" = ' fd' ]; then xz -dc "$work/payload"; else zstd -dc "$work/payload"; fi
 }
 
-# unpack_kernel META-PACKAGE: the kernel, and an initramfs with busybox and the modules for a disk, its file system and NFS.
+# unpack_kernel META-PACKAGE: the kernel, and an initramfs with busybox and the modules for disks, their file system and NFS.
 unpack_kernel() {
     local tree=$work/tree root=$work/root version
     unpack "$tree" "$(apt-cache depends "$1" | awk '/Depends: linux-image/ { print $2 }')" busybox-static
@@ -49,7 +49,7 @@ unpack_kernel() {
     mkdir -p "$root"/{bin,sbin,dev,proc,sys,tmp,data,etc,"lib/modules/$version"}
     cp "$(find "$tree" -type f -path '*/bin/busybox')" "$root/bin/"
     cp "$tree/lib/modules/$version"/modules.{order,builtin,builtin.modinfo} "$root/lib/modules/$version/"
-    modprobe -d "$tree" -S "$version" --show-depends -a virtio_pci virtio_blk ext4 crc32c crc32 nfsd nfsv4 veth |
+    modprobe -d "$tree" -S "$version" --show-depends -a virtio_pci virtio_blk brd ext4 crc32c crc32 nfsd nfsv4 veth |
         awk '$1 == "insmod" { print $2 }' | sort -u | xargs cp --target-directory "$root/lib/modules/$version"
     find "$root" -name '*.ko.xz' -exec xz -d {} +
     depmod -b "$root" "$version"

@@ -1,12 +1,14 @@
 //! An application with every bad habit at once, both on the port and on the Unix socket.
 //!
-//! It begins with more connections than the sidecar serves, and then opens more at a steady pace.
+//! The sidecar has every feature that takes memory, and a map at its ceiling.
+//!
+//! The application begins with more connections than the sidecar serves, and then opens more at a steady pace.
 
 use crate::checks::{check, eventually, tally};
 use crate::http::{CLIENT_PORT, Careless, Fate, Transport, ask, ask_at, feed, get, put};
 use crate::peers::Group;
 use crate::sidecar::{MIB, Sidecar, metric};
-use crate::witnesses;
+use crate::{features, witnesses};
 use std::collections::VecDeque;
 use std::sync::mpsc;
 use std::thread::{self, sleep};
@@ -62,8 +64,9 @@ fn habits() -> Vec<Habit> {
     ]
 }
 
-pub fn all_at_once(duration: Duration) {
-    let _sidecar = Sidecar::full(Group::LARGE);
+pub fn all_at_once(duration: Duration, limit_bytes: usize, more_flags: &[&str]) {
+    let flags = [&features::turn_on()[..], more_flags].concat();
+    let sidecar = Sidecar::start(limit_bytes, Group::LARGE, &flags).filled();
     let habits = habits();
     let mut crowds: Vec<Crowd> = habits
         .iter()
@@ -89,6 +92,8 @@ pub fn all_at_once(duration: Duration) {
     check(statuses.keys().eq([&Some(204)]), format!("the feeds' key was written: {statuses:?}"));
     check(most_blocked > 0, format!("up to {most_blocked} queries were blocked"));
     check(metric("connection_limit_reached_total") > 0, "the connections reached their limit");
+
+    features::check_used(&sidecar);
 
     sleep(LEAST_STAY.saturating_sub(began.elapsed()));
     crowds.into_iter().for_each(Crowd::leave);

@@ -26,6 +26,11 @@ pub fn put(key: &str, value: &str) -> String {
     request("PUT", &format!("/map/{key}"), "", value)
 }
 
+pub fn post_form(target: &str, fields: &[String]) -> String {
+    let header = "Content-Type: application/x-www-form-urlencoded\r\n";
+    request("POST", target, header, &fields.join("&"))
+}
+
 pub fn delete(key: &str) -> String {
     request("DELETE", &format!("/map/{key}"), "", "")
 }

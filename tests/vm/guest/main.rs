@@ -13,6 +13,7 @@ mod sidecar;
 mod peers;
 mod witnesses;
 mod memory;
+mod features;
 mod habits;
 mod large_group;
 mod power;
@@ -29,7 +30,10 @@ fn main() {
     match arguments[..] {
         ["list"] => memory::CASES.iter().for_each(|(name, _)| println!("{name}")),
         ["enter", ref arguments @ ..] => sidecar::enter_container(arguments),
-        ["bad-habits", seconds] => habits::all_at_once(Duration::from_secs(number(seconds))),
+        ["bad-habits", seconds, times_the_limit, ref flags @ ..] => {
+            let limit_bytes = number(times_the_limit) as usize * sidecar::manifest_limit_bytes();
+            habits::all_at_once(Duration::from_secs(number(seconds)), limit_bytes, flags);
+        }
         ["forty-pods"] => large_group::confirmed_writes(),
         ["oversized-map"] => memory::oversized_map(),
         ["mirror", limit_mib] => mirror::many_keys(number(limit_mib)),

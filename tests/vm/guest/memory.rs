@@ -224,17 +224,17 @@ fn waiting_clients() {
 pub fn oversized_map() {
     power::mount_volume();
     let flags = ["--max-store-bytes", "64MiB", "--snapshot-file", power::SNAPSHOT_FILE];
-    let _sidecar = Sidecar::start(manifest_limit_bytes(), Group::ROOMY, &flags).filled();
+    let _sidecar = Sidecar::start(manifest_limit_bytes(), Group::SMALL, &flags).filled();
 
     let refusal = ask(&put("one-more", &"v".repeat(MIB)));
     let names_limit = refusal.status == 507 && refusal.text().contains("raise the memory limit");
     check(names_limit, format!("writes stop at {} KiB", metric("store_bytes") / 1024));
 
     let clients = WaitingClients::open(metric("blocked_requests_max") - 100);
-    check_uploads(20, "1MiB", Group::ROOMY);
+    check_uploads(20, "1MiB", Group::SMALL);
     check(eventually(|| metric("unsaved_seconds") == 0), "the map is saved");
 
-    let peer_port = Group::ROOMY.client_ports().next().unwrap();
+    let peer_port = Group::SMALL.client_ports().next().unwrap();
     assert_eq!(ask_at(peer_port, &put("awaited", "come")).unwrap().status, 201);
     clients.check_heard("come");
 }

@@ -7,7 +7,7 @@
 use crate::checks::{HANG_LIMIT, check, eventually};
 use crate::http::{ask, delete, get, put};
 use crate::peers::Group;
-use crate::sidecar::{MIB, Sidecar, manifest_limit_bytes, metric, problems};
+use crate::sidecar::{Sidecar, manifest_limit_bytes, metric, problems};
 use std::fs;
 use std::process::Command;
 use std::thread::{self, sleep};
@@ -16,9 +16,6 @@ use std::time::Duration;
 pub const SNAPSHOT_FILE: &str = "/data/volume/map";
 
 const KEYS_A_BOOT: usize = 20;
-
-/// What `deploy/snapshots` adds to the memory limit.
-const SNAPSHOT_MEMORY_BYTES: usize = 2 * MIB;
 
 /// Too long for a file system to keep in the inode, which another file's sync may write out.
 const UNSYNCED: &[u8] = &[b'u'; 64 * 1024];
@@ -32,8 +29,8 @@ pub fn mount_volume() {
 pub fn restore(cuts: u64) -> Sidecar {
     mount_volume();
 
-    let limit_bytes = manifest_limit_bytes() + SNAPSHOT_MEMORY_BYTES;
-    let sidecar = Sidecar::start(limit_bytes, Group::ALONE, &["--snapshot-file", SNAPSHOT_FILE]);
+    let flags = ["--snapshot-file", SNAPSHOT_FILE];
+    let sidecar = Sidecar::start(manifest_limit_bytes(), Group::ALONE, &flags);
     if cuts > 0 {
         check_restored(cuts);
     }
