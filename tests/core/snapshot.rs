@@ -101,13 +101,15 @@ fn read(file: &[u8], mut into: Store, wall: WallTime) -> Result<Restored, String
     let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut into);
     let after_rejection = &|| store(0);
     let (former_ids, found) =
-        disk::restore(&mut volume, "default", with_store, after_rejection, wall);
+        disk::restore(&mut volume, "default", with_store, after_rejection, wall)
+            .expect("memory has no bound");
 
     let mut fault = String::new();
     found.for_each_fault(|_, why| fault = why.to_string());
     let former_ids = former_ids.ok_or(fault)?;
 
     let mut node = Restored::without_past(store(into.node()));
+    node.store.resize(into.capacity());
     let interval = SaveInterval::Default { ms: 1_000 };
     node.rejoin.resume_from_disk(&mut node.store, into, former_ids, interval);
     Ok(node)

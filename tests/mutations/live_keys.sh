@@ -38,5 +38,7 @@ mutation "an expiry travels as a deletion" wire/write.rs \
     'entry.tombstone_start() };' 'entry.tombstone_start().filter(|_| false) };' scenarios::expiry
 
 # A map that outgrows the memory of its pods gets them all killed.
-mutation "writes ignore the memory limit" store/quota.rs 'setting.min(memory).min(pod)' 'setting.min(memory.max(setting)).min(pod)' store::quota
+mutation "a resize leaves the size as it was" store/map.rs 'self.capacity = capacity;' '' store::quota
+mutation "a guest takes what a shrunk pod holds for its size" exchange/room.rs 'if taken_bytes < size.max_bytes {' 'if false {' scenarios::full
+mutation "a lack of memory sets the snapshot aside" disk/restore.rs 'if lacks_memory && (' 'if false && lacks_memory && (' journal::set_aside
 mutation "a guest writes more than a pod takes" gossip/store_upkeep.rs 'store.limit_writes_to_pods(bytes);' 'let _ = (store, bytes);' scenarios::full

@@ -32,6 +32,8 @@ mutation "a DNS answer without the pod is believed" gossip/membership/discovery.
     'Self::Complete(_) | Self::NoRecords' 'Self::NoRecords' scenarios::dns_cache
 mutation "a pod that is too small for the map becomes ready" gossip/lifecycle/readiness.rs \
     '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))' scenarios::room
+mutation "a pod becomes ready with a part of a shrunk pod's map" store/quota.rs \
+    'size_bytes.max(totals.bytes - totals.bytes / 5)' 'size_bytes' scenarios::room
 mutation "a pod is ready before the others know it" gossip/lifecycle/readiness.rs \
     'uptime_ms < self.join_deadline_ms' 'false' scenarios::joining
 

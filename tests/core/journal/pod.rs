@@ -104,7 +104,8 @@ impl Pod {
         let empty = || Store::new(id, id.into(), limits);
         let mut restored = empty();
         let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut restored);
-        let (former_ids, sources) = restore(&mut disk, cluster, with_store, &empty, wall);
+        let (former_ids, sources) =
+            restore(&mut disk, cluster, with_store, &empty, wall).expect("memory has no bound");
         assert_consistent(&restored);
 
         let mut rejected = Vec::new();

@@ -1,12 +1,13 @@
 //! Files that a pod cannot use, because of a wrong setting, are set aside under another name. They
-//! come back once the mistake is corrected.
+//! come back once the mistake is corrected. A lack of memory sets no file aside.
 
 use super::pod::{Pod, ROOMY, SNAPSHOT, Start, USUAL};
 use super::{let_witness_see_all, rejoin};
+use crate::simulator::forgetful::ForgetfulDisk;
 use crate::support::{WALL, store};
 use fastrand::Rng;
-use gossip_sidecar::internals::core::disk::SaveReason;
-use gossip_sidecar::internals::core::store::{Limits, WallTime};
+use gossip_sidecar::internals::core::disk::{LacksMemoryFor, SaveReason, restore};
+use gossip_sidecar::internals::core::store::{Capacity, FileBound, Limits, Store, WallTime};
 
 /// Leaves a snapshot, and a journal with one more key.
 fn good_files() -> Pod {
@@ -112,4 +113,47 @@ fn files_of_this_cluster_are_not_overwritten_when_all_names_are_taken() {
     assert!(error.to_string().contains("all four .aside files"));
     assert_eq!(good.disk.names(), names);
     good.assert_is_on_disk();
+}
+
+/// Restores into a store with a tiny size, in memory that has room for `memory_bytes`. Returns the
+/// number of keys.
+fn keys_within(disk: &ForgetfulDisk, memory_bytes: u64) -> Result<usize, LacksMemoryFor> {
+    let empty = || {
+        let mut store = store(9);
+        let file_bound = FileBound::Memory(memory_bytes);
+        store.resize(Capacity { file_bound, ..Capacity::of_setting(2_000) });
+        store
+    };
+
+    let mut restored = empty();
+    let with_store = &mut |step: &mut dyn FnMut(&mut Store)| step(&mut restored);
+    restore(&mut disk.clone(), "default", with_store, &empty, WALL + 2_000)?;
+    Ok(restored.live())
+}
+
+#[test]
+fn a_snapshot_opens_whole_if_it_fits_into_the_memory_and_otherwise_not_at_all() {
+    let good = good_files();
+    let bytes = good.process.store.bytes();
+
+    assert_eq!(keys_within(&good.disk, bytes), Ok(101));
+    assert_eq!(keys_within(&good.disk, bytes - 1), Err(LacksMemoryFor(SNAPSHOT)));
+}
+
+#[test]
+fn a_lack_of_memory_leaves_out_an_older_file_but_never_the_last_or_the_current_one() {
+    let good = good_files();
+    let mut mistaken = Pod::start_as(&good.disk, 2, TOO_SMALL);
+    mistaken.put("meanwhile", "", None);
+    mistaken.save();
+    assert_eq!(keys_within(&good.disk, 2_000), Ok(1));
+    assert_eq!(keys_within(&good.disk, good.process.store.bytes()), Ok(1));
+
+    let (mut older, newer) = (good_files(), good.disk.read(SNAPSHOT));
+    older.disk.replace(".aside-1", &newer);
+    assert_eq!(keys_within(&older.disk, 2_000), Err(LacksMemoryFor(SNAPSHOT)));
+
+    let mut only_aside = ForgetfulDisk::default();
+    only_aside.replace(".aside-1", &older.disk.read(SNAPSHOT));
+    assert_eq!(keys_within(&only_aside, 2_000), Err(LacksMemoryFor(".aside-1")));
 }

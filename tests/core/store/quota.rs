@@ -4,7 +4,7 @@
 use super::{bytes, store_with_quota, visible_state};
 use crate::support::{NOW, WALL, assert_consistent, contents, tombstone, value};
 use gossip_sidecar::internals::core::store::{
-    ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, LimitedBy, Merged, Put, UNOBSERVED, Version,
+    Capacity, ENTRY_OVERHEAD_BYTES, EXPIRY_OVERHEAD_BYTES, Merged, Put, UNOBSERVED, Version,
 };
 
 /// What a value of this length counts under a key of one byte. It counts at least as much as the
@@ -33,22 +33,33 @@ fn a_write_beyond_the_quota_changes_nothing() {
 }
 
 #[test]
-fn a_small_memory_stops_writes_but_not_the_records_of_peers() {
+fn a_smaller_size_binds_clients_and_peers_and_keeps_what_is_there() {
     let mut store = store_with_quota(100_000);
-    store.limit_writes_to_memory(cost(50));
-    assert_eq!(store.write_limit().cause, LimitedBy::Memory);
+    assert!(matches!(store.put("old", [0; 5_000].into(), None, WALL), Put::Created(_)));
+    store.resize(Capacity::of_setting(1_000));
+    assert!(store.exceeds_ceiling() && store.get("old", WALL).is_some());
 
-    let pairs = vec![("k".to_owned(), vec![0; 51])];
-    assert_eq!(store.put("k", [0; 51].into(), None, WALL), Put::Full);
+    let pairs = vec![("k".to_owned(), vec![0; 50])];
+    let record = || value("k", Version::new(NOW, 0, 9), &[0; 50]);
+    assert_eq!(store.put("k", [0; 50].into(), None, WALL), Put::Full);
     assert_eq!(store.put_all(pairs.clone(), None, WALL, UNOBSERVED), Err(Put::Full));
     assert_eq!(store.backfill(pairs, &[], None, WALL, UNOBSERVED), Err(Put::Full));
-    assert!(matches!(store.put("k", [0; 50].into(), None, WALL), Put::Created(_)));
+    assert_eq!(store.merge(record(), WALL), Merged::Full(cost(50)));
 
-    let record = value("large", Version::new(NOW, 0, 9), &[0; 100_000]);
-    assert_eq!(store.merge(record, WALL), Merged::Taken);
+    store.resize(Capacity::of_setting(100_000));
+    assert_eq!(store.merge(record(), WALL), Merged::Taken);
+}
 
-    store.limit_writes_to_memory(100_000);
-    assert_eq!(store.write_limit().cause, LimitedBy::Setting);
+#[test]
+fn a_store_has_outgrown_its_own_size_exactly_if_it_exceeds_the_ceiling() {
+    let mut store = store_with_quota(100_000);
+    assert!(matches!(store.put("k", [0; 903].into(), None, WALL), Put::Created(_)));
+
+    for bytes in 700..900 {
+        store.resize(Capacity::of_setting(bytes));
+        assert_eq!(store.exceeds_ceiling(), bytes < 800);
+        assert_eq!(store.size().has_outgrown(bytes), bytes < 800);
+    }
 }
 
 #[test]

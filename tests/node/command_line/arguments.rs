@@ -66,23 +66,21 @@ fn the_limit_in_the_manifest_is_what_sizing_prints() {
         let (_, rest) = sidecar.split_once(text).unwrap_or_else(|| panic!("no {text}"));
         rest.split_whitespace().next().expect("there is a value").to_owned()
     };
-    let quota = value_after("- name: MAX_STORE_BYTES\n              value: ");
     let key_file = value_after("- name: GOSSIP_KEY_FILE\n              value: ");
 
-    let settings = [("MAX_STORE_BYTES", quota.as_str()), ("GOSSIP_KEY_FILE", key_file.as_str())];
+    let settings = [("GOSSIP_KEY_FILE", key_file.as_str())];
     let sizing = stdout(&run(&["sizing"], &settings));
     let last_line = sizing.lines().last().expect("sizing prints something");
     let limit = last_line.trim().strip_suffix(" MiB  limits.memory").expect("the limit comes last");
 
-    // The first line precedes the memory limit, the second one the memory request.
-    for line_before in ["limits:", "cpu: 5m"] {
-        let memory = value_after(&format!("{line_before}\n              memory: "));
-        assert_eq!(memory, format!("{limit}Mi"), "{line_before} {sizing}");
-    }
+    let (_, resources) = sidecar.split_once("resources:").expect("it has resources");
+    let memories = resources.lines().filter_map(|line| line.trim().strip_prefix("memory: "));
+    let request_and_limit = Vec::from_iter(memories.take(2));
+    assert_eq!(request_and_limit, [&format!("{limit}Mi"); 2], "{sizing}");
 
     // Each of these settings changes the result.
     let larger =
-        [("MAX_STORE_BYTES", "64MiB"), ("MAX_VALUE_BYTES", "16MiB"), ("DEFAULTS_DIR", "/defaults")];
+        [("MAX_STORE_BYTES", "64MiB"), ("MAX_VALUE_BYTES", "16MiB"), ("MAX_CONNECTIONS", "1000")];
     for (name, value) in larger {
         let more = stdout(&run(&["sizing"], &[&settings[..], &[(name, value)]].concat()));
         assert_ne!(more, sizing, "{name}");

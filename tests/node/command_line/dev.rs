@@ -110,10 +110,10 @@ fn defaults_tokens_and_a_socket_apply() {
 
 #[test]
 fn its_map_has_the_size_of_the_install_and_it_says_how_to_raise_that() {
-    let manifest = include_str!("../../../deploy/internal/install/sidecar.yaml");
-    let (_, variable) = manifest.split_once("name: MAX_STORE_BYTES").unwrap();
-    let size = variable.split_whitespace().nth(1).unwrap();
-    let of_install = Dev::start(&[FREE_PORT, ("MAX_STORE_BYTES", size)]).max_store_bytes();
+    // Another test shows that `sizing` prints the manifests' limit.
+    let sizing = stdout(&run(&["sizing"], &[]));
+    let size_kib = sizing.split_once(" KiB  the map\n").expect("the map comes first").0;
+    let of_install = size_kib.trim().parse::<u64>().unwrap() * 1024;
 
     let mut dev = Dev::start(&[FREE_PORT, ("MAX_STORE_BYTES", "")]);
     assert_eq!(dev.max_store_bytes(), of_install);
@@ -131,7 +131,7 @@ fn a_snapshot_or_a_setting_gives_its_map_another_size() {
 
     for (settings, mebibytes) in [
         (&[snapshot][..], 64),
-        (&[snapshot, ("MAX_STORE_BYTES", "8MiB")], 8),
+        (&[snapshot, ("MAX_STORE_BYTES", "4MiB")], 4),
         (&[("MAX_STORE_BYTES", "64MiB")], 64),
     ] {
         let dev = Dev::start(&[settings, &[FREE_PORT]].concat());

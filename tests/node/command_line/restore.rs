@@ -144,7 +144,7 @@ fn an_input_that_is_malformed_or_cannot_fit_changes_nothing() {
         (r#"{"key":"cut","val"#.to_owned(), 2, "line 1501"),
         (line("large", &"v".repeat(5_000)), 1, "MAX_VALUE_BYTES"),
         (line(&"k".repeat(1_025), "v"), 1, "MAX_KEY_BYTES"),
-        (many_lines(3_000, "v"), 1, "raise MAX_STORE_BYTES"),
+        (many_lines(3_000, "v"), 1, "raise the pods' memory limit"),
         (line("again", &"v".repeat(4_000)).repeat(2_100), 1, "one file at a time"),
     ] {
         for options in [&[][..], &["--dry-run"]] {

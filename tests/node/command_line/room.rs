@@ -34,9 +34,6 @@ fn restart(node: &mut Node, settings: &[(&str, &str)]) {
 fn follow(step: &str, pods: &mut [Node]) {
     if step.starts_with("delete large values") {
         delete_items(&pods[0]);
-    } else if let Some(next_step) = step.strip_prefix("delete keys and then ") {
-        delete_items(&pods[0]);
-        follow(next_step, pods);
     } else if step.starts_with("roll out a TOMBSTONE_TTL shorter than 24 h") {
         pods.iter_mut().for_each(|pod| restart(pod, &[SHORT_TTL]));
     } else if let Some(rest) = step.strip_prefix("replace the pod at ") {
@@ -71,17 +68,17 @@ fn assert_each_step_works(advised: &[&str], make_full: impl Fn(&mut [Node])) {
 
 #[test]
 fn the_advice_for_a_map_of_large_values_works() {
-    assert_each_step_works(&["delete", "raise"], |pods| fill(&pods[0], KIB));
+    assert_each_step_works(&["raise", "delete"], |pods| fill(&pods[0], KIB));
 }
 
 #[test]
 fn the_advice_for_a_map_of_small_values_works() {
-    assert_each_step_works(&["delete keys", "raise"], |pods| fill(&pods[0], 10));
+    assert_each_step_works(&["raise"], |pods| fill(&pods[0], 10));
 }
 
 #[test]
 fn the_advice_for_a_map_of_tombstones_works() {
-    assert_each_step_works(&["roll out", "raise"], |pods| {
+    assert_each_step_works(&["raise", "roll out"], |pods| {
         fill(&pods[0], 10);
         delete_items(&pods[0]);
     });
@@ -89,7 +86,7 @@ fn the_advice_for_a_map_of_tombstones_works() {
 
 #[test]
 fn the_advice_for_a_roll_out_that_has_left_a_pod_out_works() {
-    assert_each_step_works(&["replace", "raise"], |pods| {
+    assert_each_step_works(&["raise", "replace"], |pods| {
         restart(&mut pods[0], &[SHORT_TTL]);
         fill(&pods[0], 10);
         delete_items(&pods[0]);
@@ -97,7 +94,7 @@ fn the_advice_for_a_roll_out_that_has_left_a_pod_out_works() {
 }
 
 #[test]
-fn a_nearly_full_map_is_a_note_on_every_pod_and_a_refusal_is_logged() {
+fn a_nearly_full_map_is_a_note_and_a_warning_on_every_pod_and_a_refusal_is_logged() {
     let cluster = Cluster::start(2, &[LIMIT]);
     let [writer, other] = &cluster.nodes[..] else { unreachable!() };
     writer.write("first", vec![b'x'; 89 * KIB]);
@@ -108,7 +105,8 @@ fn a_nearly_full_map_is_a_note_on_every_pod_and_a_refusal_is_logged() {
     writer.write("second", vec![b'x'; KIB]);
     cluster.wait_for_agreement();
     let account = "the map takes 90 % of MAX_STORE_BYTES (100.0 KiB): 90.2 KiB for the values of \
-                   2 keys, and 0 B for 0 tombstones; to make room, delete large values";
+                   2 keys, and 0 B for 0 tombstones; to make room, raise MAX_STORE_BYTES and \
+                   the memory limit, or delete large values";
 
     for node in [writer, other] {
         let check = run_client(node, &["check"], b"");
@@ -119,12 +117,14 @@ fn a_nearly_full_map_is_a_note_on_every_pod_and_a_refusal_is_logged() {
         for text in [stderr(&check), stderr(&du), node.client().get("/").text()] {
             assert!(text.contains(account), "{text}");
         }
+        node.wait_for_log(&format!("the map is nearly full: {account}"));
     }
 
     for _ in 0..50 {
         assert!(put_large(writer).1.contains(account));
     }
-    writer.wait_for_log(account);
+    writer.wait_for_log("refused with 507");
+    assert_eq!(writer.log().matches("the map is nearly full").count(), 1);
     assert_eq!(writer.log().matches("refused with 507").count(), 1);
     assert!(!writer.client().get("/").text().contains("nearly full"));
 
@@ -145,7 +145,7 @@ fn a_pod_without_room_for_the_values_stalls_and_says_why_unless_it_is_told_not_t
         addresses.start(index, &[LIMIT, ("SERVICE_DNS_NAME", &peers), setting])
     };
     let stalled = start_small(1, ("GUEST", "false"));
-    stalled.wait_for_log("whose MAX_STORE_BYTES is 64.0 MiB, do not fit into this pod");
+    stalled.wait_for_log("do not fit into this pod; that map needs a memory limit of at least");
 
     // The ready Service holds this pod back too, but neither DNS nor a timeout would help it.
     let held_back = start_small(4, ("READY_DNS_NAME", &addresses.list_of(&[0])));
@@ -158,7 +158,7 @@ fn a_pod_without_room_for_the_values_stalls_and_says_why_unless_it_is_told_not_t
     start_small(3, ("GUEST", "true")).wait_until_ready();
 
     let ready = stalled.request("GET", "/readyz", &[]);
-    assert!(ready.status == 503 && ready.text().contains("MAX_STORE_BYTES"), "{ready:?}");
+    assert!(ready.status == 503 && ready.text().contains("a larger map"), "{ready:?}");
     let check = stdout(&run_client(&stalled, &["check"], b""));
     assert!(check.starts_with("full: not ready, since the 200.1 KiB of values at "), "{check}");
 

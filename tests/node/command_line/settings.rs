@@ -43,7 +43,7 @@ const BAD_SETTINGS: [(&str, &[&str], &str); 30] = [
     (
         "MAX_STORE_BYTES",
         &["0", "2048GiB", "99999999999999999999", "17179869185GiB", "1TB", "1e99", "1e", "1Ei"],
-        "such as 64MiB",
+        "such as 16MiB, or auto",
     ),
     ("MAX_CONNECTIONS", &["0", "-1", "1k", "1000001", "many"], "such as 1000"),
     ("HTTP_THREADS", &["0", "-1", "5", "all"], "from 1 to 4, such as 2"),

@@ -75,7 +75,7 @@ fn a_terminal_gets_keys_as_they_are_typed_and_a_pipe_gets_them_encoded() {
 fn du_shows_the_limit_only_on_a_terminal() {
     let node = Node::alone(&[("MAX_STORE_BYTES", "4M")]);
 
-    let limit = "                4000000  limit of the whole map (MAX_STORE_BYTES)\n";
+    let limit = "                4000000  limit of the whole map\n";
     assert_eq!(on_terminal(&node, "du"), stdout_of(&node, &["du"]) + limit);
 }
 

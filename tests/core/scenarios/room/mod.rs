@@ -306,12 +306,13 @@ fn run_episodes(seed: u64, volumes: Volumes, tally: &mut Tally) -> Group<'_> {
     group.fill(0, quota / 3);
     group.run_until_pods_agree();
 
-    let episodes: [fn(&mut Group<'_>); 7] = [
+    let episodes: [fn(&mut Group<'_>); 8] = [
         |group| group.churn(),
         |group| group.flood_with_logins(),
         |group| group.rewrite_codes(),
         |group| group.shorten_ttl(),
         |group| group.roll_back(),
+        |group| group.shrink_in_place(),
         |group| group.split_and_fill(),
         |group| group.outgrow_one_pod(),
     ];

@@ -1,8 +1,8 @@
-//! Roll-outs to a shorter `TOMBSTONE_TTL`, and to a smaller `MAX_STORE_BYTES`.
+//! Roll-outs to a shorter `TOMBSTONE_TTL`, and to a smaller map.
 
 use super::volumes::SETTLES_WITHIN_MS;
 use super::{ENTRY_BYTES, Group, SECOND_US, SHORT_TTL_MS, add_counts};
-use gossip_sidecar::internals::core::store::{Entry, Limits, ceiling};
+use gossip_sidecar::internals::core::store::{Capacity, Entry, Limits, ceiling};
 use gossip_sidecar::internals::core::wire::USUAL_TOMBSTONE_TTL_MS;
 
 impl Group<'_> {
@@ -142,6 +142,26 @@ impl Group<'_> {
         if !fits_whole {
             self.tidy_up_after_taking_only_values();
         }
+    }
+
+    /// The pods' memory limit is lowered in place, below what they hold. A new pod has their size,
+    /// and must wait all the same.
+    pub(super) fn shrink_in_place(&mut self) {
+        self.roll_out(Limits { max_store_bytes: 3 * self.quota, ..self.usual_limits() });
+        let keys = self.fill(self.pods[0], 2 * self.quota);
+        self.run_for_ms(SETTLES_WITHIN_MS);
+        self.run_until_pods_agree();
+
+        for &pod in &self.pods {
+            let store = &mut self.simulator.nodes[pod].store;
+            store.resize(Capacity { bytes: self.quota, ..store.capacity() });
+            assert!(store.exceeds_ceiling());
+        }
+        add_counts(self.tally, [("a roll-out after a shrink in place", 1)]);
+
+        self.stall_until_deleted(self.usual_limits(), &keys);
+        self.check_room_returns();
+        self.roll_out(self.usual_limits());
     }
 
     /// A guest becomes ready all the same. The operator deletes keys, and starts over.
