@@ -1,9 +1,9 @@
 //! How the map's size follows from the container's memory limit, and `sizing`, which asks the other
 //! way round.
 //!
-//! The [budget](super::budget) adds up the worst cases of all uses, and a small container cannot pay
-//! for that sum. The rule here is measured instead: `tests/vm` runs every careless client at once
-//! beside a map at its ceiling, with all features on.
+//! The [budget](super::budget) adds up the worst cases of all uses, and a small container cannot
+//! pay for that sum. The rule here is measured instead: `tests/vm` runs every careless client at
+//! once beside a map at its ceiling, with all features on.
 
 use super::budget::{
     CHARGED_CONNECTION_BYTES, FEWEST_CONNECTIONS, KIB, MIB, MemoryBudget, STORED_PERCENT,

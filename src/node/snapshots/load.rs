@@ -120,18 +120,16 @@ impl Loading {
     }
 }
 
-/// Returns when the snapshot that did not fit into `limit_bytes` may fit after all: the pod was
-/// resized, or the file was replaced or deleted.
+/// Returns when the pod was resized from `limit_bytes`, or the snapshot that did not fit is gone.
+/// After a stall, a peer may also bring the map, which then has to be saved.
 pub fn wait_for_another_try(
     node: &Node,
     folder: &mut SnapshotFolder,
     name: &str,
     limit_bytes: Option<u64>,
 ) {
-    let file = folder.identify(name);
     while node.memory.limit_bytes() == limit_bytes
-        && folder.identify(name) == file
-        // After a stall, a peer may still bring the map, which then has to be saved.
+        && folder.may_exist(name)
         && is_untouched(&node.store())
     {
         std::thread::sleep(LOOK_AGAIN_EVERY);

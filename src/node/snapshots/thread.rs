@@ -5,7 +5,7 @@ use super::load::{Loading, save_interval, wait_for_another_try};
 use super::report::Reporter;
 use crate::api::problems::ProblemKind;
 use crate::core::disk::{
-    CURRENT, LacksMemoryFor, SaveOutcome, SaveReason, Saver, SaverHost, SnapshotStatus,
+    CURRENT, FoundFiles, LacksMemoryFor, SaveOutcome, SaveReason, Saver, SaverHost, SnapshotStatus,
     UnreadyMarker, Volume, VolumeLock,
 };
 use crate::core::store::{NodeRevision, Store, WallTime};
@@ -50,27 +50,12 @@ impl<'a> SnapshotThread<'a> {
         let mut folder = SnapshotFolder::of(path);
         let mut reporter = Reporter::new(node, folder.clone());
 
-        let (file_lock, tested, found) = loop {
-            if is_loading {
-                loading.begin(node);
-            }
-
-            // The lock comes before reading: once we hold it, its last holder has finished writing.
-            let (file_lock, tested) = request_lock(&mut folder);
-            let limit_bytes = node.memory.limit_bytes();
-            match if is_loading { loading.finish(node, &mut folder) } else { Ok(None) } {
-                Ok(found) => break (file_lock, tested, found),
-                Err(LacksMemoryFor(name)) => {
-                    // On a shared volume, another pod may have to save meanwhile.
-                    drop(file_lock);
-                    node.state().lifecycle.note_too_large_file();
-                    reporter.report_lack_of_memory(name);
-                    wait_for_another_try(node, &mut folder, name, limit_bytes);
-                }
-            }
+        let ((file_lock, tested), found) = if is_loading {
+            lock_and_load(node, loading, &mut folder, &reporter)
+        } else {
+            (request_lock(&mut folder), None)
         };
 
-        node.incidents.withdraw(ProblemKind::MemoryLimit);
         let has_lock = file_lock.as_ref().is_some_and(FileLock::is_ours);
         reporter.report_working();
         found.iter().for_each(|found| reporter.report_found(found));
@@ -238,9 +223,41 @@ impl<'a> SnapshotThread<'a> {
     }
 }
 
-/// Also returns whether the volume works. The lock's holder tests that now, so that a broken one is
-/// reported while somebody is still reading the log.
-fn request_lock(folder: &mut SnapshotFolder) -> (Option<FileLock>, io::Result<()>) {
+/// The volume's lock, unless its file cannot be opened, and whether the volume works.
+type Access = (Option<FileLock>, io::Result<()>);
+
+/// Returns only once the memory holds the files.
+fn lock_and_load(
+    node: &Node,
+    loading: &Loading,
+    folder: &mut SnapshotFolder,
+    reporter: &Reporter<'_>,
+) -> (Access, Option<FoundFiles>) {
+    loop {
+        let limit_bytes = node.memory.limit_bytes();
+        loading.begin(node);
+
+        // The lock comes before reading: once we hold it, the previous holder has finished writing.
+        let access = request_lock(folder);
+        let name = match loading.finish(node, folder) {
+            Ok(found) => {
+                node.incidents.withdraw(ProblemKind::MemoryLimit);
+                return (access, found);
+            }
+            Err(LacksMemoryFor(name)) => name,
+        };
+
+        // On a shared volume, another pod may have to save meanwhile.
+        drop(access);
+        node.state().lifecycle.note_too_large_file();
+        reporter.report_lack_of_memory(name);
+        wait_for_another_try(node, folder, name, limit_bytes);
+    }
+}
+
+/// The lock's holder tests the volume now, so that a broken one is reported while somebody is still
+/// reading the log.
+fn request_lock(folder: &mut SnapshotFolder) -> Access {
     match FileLock::request(folder) {
         Ok(file_lock) if file_lock.is_ours() => {
             folder.remove_unfinished(0);

@@ -2,7 +2,8 @@
 //!
 //! The sidecar has every feature that takes memory, and a map at its ceiling.
 //!
-//! The application begins with more connections than the sidecar serves, and then opens more at a steady pace.
+//! The application begins with more connections than the sidecar serves, and then opens more at a
+//! steady pace.
 
 use crate::checks::{check, eventually, tally};
 use crate::http::{CLIENT_PORT, Careless, Fate, Transport, ask, ask_at, feed, get, put};
