@@ -23,7 +23,7 @@ impl Node {
         drop(store);
 
         if summary.verified.larger_peer_size.is_some() {
-            warn_of_larger_pod(&self.state(), &self.memory);
+            warn_of_larger_pod(self);
         }
         if effects.has_clock_jumped {
             self.send_event(Event::ClockWasSet);

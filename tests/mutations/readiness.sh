@@ -34,6 +34,10 @@ mutation "a pod that is too small for the map becomes ready" gossip/lifecycle/re
     '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))' scenarios::room
 mutation "a pod becomes ready with a part of a shrunk pod's map" store/quota.rs \
     'size_bytes.max(totals.bytes - totals.bytes / 5)' 'size_bytes' scenarios::room
+mutation "a large snapshot makes a pod ready that has no room for the next write" exchange/conclusions.rs \
+    '(lacks_values || will_lack_writes)' '(lacks_values || will_lack_writes && false)' scenarios::room
+mutation "a pod that is enlarged in place is ready with a part" gossip/lifecycle/readiness.rs \
+    '.max(fetch_until_ms)' '.max(fetch_until_ms * 0)' scenarios::full
 mutation "a pod is ready before the others know it" gossip/lifecycle/readiness.rs \
     'uptime_ms < self.join_deadline_ms' 'false' scenarios::joining
 

@@ -145,7 +145,8 @@ fn a_pod_without_room_for_the_values_stalls_and_says_why_unless_it_is_told_not_t
         addresses.start(index, &[LIMIT, ("SERVICE_DNS_NAME", &peers), setting])
     };
     let stalled = start_small(1, ("GUEST", "false"));
-    stalled.wait_for_log("do not fit into this pod; that map needs a memory limit of at least");
+    stalled
+        .wait_for_log("do not fit into this pod, whose map has a size of 100.0 KiB; set MAX_STORE");
 
     // The ready Service holds this pod back too, but neither DNS nor a timeout would help it.
     let held_back = start_small(4, ("READY_DNS_NAME", &addresses.list_of(&[0])));

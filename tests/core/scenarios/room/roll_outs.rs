@@ -169,10 +169,9 @@ impl Group<'_> {
         let new = self.join(smaller);
         self.run_for_ms(90_000);
 
-        // Files may hold more than a peer may send, so a shared volume can make the pod whole.
+        // A shared volume may have given the pod all keys, but no room for the others' next writes.
         let pod = &self.simulator.nodes[new];
-        let is_whole = self.volumes.is_shared() && self.live.iter().all(|key| pod.has_value(key));
-        assert!(is_whole || (!pod.is_ready() && self.simulator.is_outgrown(new)));
+        assert!(!pod.is_ready() && self.simulator.is_outgrown(new), "{}", self.describe());
 
         let guest = self.maybe_start_guest();
         self.end_guest(guest);
