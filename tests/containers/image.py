@@ -9,7 +9,7 @@ import tempfile
 from pathlib import Path
 
 import yaml
-from harness import HANG_LIMIT_SECS, ROOT
+from harness import ROOT
 from harness.commands import attempt
 from harness.pages import block
 from harness.report import check, eventually
@@ -77,7 +77,7 @@ def test_three_pods():
         check(all(done.returncode == 0 for done in results), "three pods: none has a problem", results)
 
         # Process 1 has no default handlers. Docker kills one that does not exit by itself, and the exit code shows that.
-        docker("stop", "--time", str(HANG_LIMIT_SECS), last.name)
+        last.stop()
         check(last.fact(".State.ExitCode") == "0", "three pods: one exits with 0 on SIGTERM", last.log())
 
 

@@ -2,15 +2,18 @@
 
 import collections
 import concurrent.futures
+import itertools
 import os
-import re
 import tempfile
+import threading
 from pathlib import Path
 
 from harness.report import check, eventually, same
 from harness.sidecar import Sidecar
 from harness.wait import until, until_same
-from pod import IMAGE, KEY_FILE, docker, group, guest_of, lone_pod
+from options import memory
+from pod import KEY_FILE, docker, group, guest_of, lone_pod
+from sizes import printed_limit_mib
 
 MIB_VALUE = os.urandom(1 << 20)
 
@@ -18,9 +21,7 @@ MIB_VALUE = os.urandom(1 << 20)
 def with_quota(quota):
     """The flags for this MAX_STORE_BYTES, and for the memory limit that `sizing` prints for it."""
     setting = f"--env=MAX_STORE_BYTES={quota}"
-    sizing = docker("run", "--rm", "--network=none", setting, "--env=GOSSIP_KEY_FILE=any", IMAGE, "sizing")
-    limit_mib = re.search(r"(\d+) MiB  limits.memory", sizing)[1]
-    return [setting, f"--memory={limit_mib}m", f"--memory-swap={limit_mib}m"]
+    return [setting, *memory(printed_limit_mib(setting, "--env=GOSSIP_KEY_FILE=any"))]
 
 
 def write_at_once(pods, values_each):
@@ -64,6 +65,28 @@ def test_ten_writers():
         check_survival("ten writers", pods, 3)
 
 
+def test_writers_outrun_the_gossip():
+    """The setting is far above what the memory holds. Each pod takes most of a map before it has the others' values."""
+    value = MIB_VALUE[:900_000]
+    with group(8, "--env=MAX_STORE_BYTES=64MiB") as pods:
+        start = threading.Barrier(len(pods))
+
+        def write_until_refused(pod):
+            start.wait()
+            statuses = (pod.status("PUT", f"/map/pages/{pod.ip}/{number}?ttl=1h", value) for number in itertools.count())
+            return next((taken, status) for taken, status in enumerate(statuses) if status != 201)
+
+        with concurrent.futures.ThreadPoolExecutor(len(pods)) as pool:
+            taken, last_statuses = zip(*pool.map(write_until_refused, pods))
+        same("eight writers: each ends with 507", set(last_statuses), {507})
+
+        has_outrun = sum(taken) * len(value) > pods[0].stat("storeBytesCeiling")
+        check(has_outrun, f"eight writers: {sum(taken)} values of 900 kB are taken, more than a pod holds", taken)
+
+        eventually("eight writers: every pod refuses records of its peers", lambda: all(pod.stat("full") for pod in pods))
+        check_survival("eight writers", pods, 9)
+
+
 def test_full_maps_meet():
     """Three pods take more together than each may have: each is filled while the others stand still."""
     with group(3, *with_quota("64MiB")) as pods:
@@ -91,11 +114,12 @@ def test_a_map_larger_than_the_memory():
 
         _, reason = first.request("PUT", "/map/large", MIB_VALUE)
         check(b"raise the memory limit" in reason, "larger than the memory: the 507 names the limit", reason)
-        check(b"writes stop at" in first.get("/problems"), "larger than the memory: so does the problem")
-        check_survival("larger than the memory", pods, 10_000)
+        done = first.execute("check")
+        check(done.returncode == 1 and b"memory_limit" in done.stdout, "larger than the memory: `check` fails for the cut setting", done)
+        check_survival("larger than the memory", pods, 7000)
         same("larger than the memory: the flag is there", second.get("/map/flag"), b"on")
 
-        docker("update", "--memory=64m", "--memory-swap=64m", first.name)
+        first.resize(64)
         eventually("larger than the memory: a higher limit makes room", lambda: first.status("PUT", "/map/large", MIB_VALUE) == 201)
 
 

@@ -9,7 +9,7 @@ import threading
 from harness import HANG_LIMIT_SECS
 from harness.report import check, eventually, same
 from image import check_size
-from pod import IMAGE, docker, group
+from pod import IMAGE, MIB, group
 
 MINIMAL_IMAGE = f"{IMAGE}-minimal"
 
@@ -20,11 +20,15 @@ MAX_RELEASED_IMAGE_BYTES = 1_570_000
 MAX_IDLE_KIB = 1.5 * 1024
 CONNECTIONS = 200
 LARGE = b"x" * 2**20
+FILLER = LARGE[:100_000]
+
+# What a short key and its entry count beside the value.
+MAX_OVERHEAD_BYTES = 140
 
 
 def group_with_key(size, *flags):
-    """With the manifest's key, in the memory that the program's page names."""
-    return group(size, NO_SOCKET, "--memory=31m", "--memory-swap=31m", *flags, image=MINIMAL_IMAGE)
+    """With the manifest's key and memory limit."""
+    return group(size, NO_SOCKET, *flags, image=MINIMAL_IMAGE)
 
 
 def test_the_minimal_size():
@@ -40,20 +44,40 @@ def test_three_minimal_pods():
         check(most_kib <= MAX_IDLE_KIB, f"minimal: when idle, each of three pods holds up to {most_kib} KiB", f"at most {MAX_IDLE_KIB}")
 
         last.put("last", "words")
-        docker("stop", "--time", str(HANG_LIMIT_SECS), last.name)
+        last.stop()
         check(last.fact(".State.ExitCode") == "0", "minimal: a pod exits with 0 on SIGTERM", last.log())
         same("minimal: it has handed its write over", first.get("/map/last"), b"words")
+
+
+def fill(pod, present=0):
+    """Adds values until one is refused. Returns how many the map has then."""
+    return next(n for n in itertools.count(present) if pod.status("PUT", f"/map/{n}", FILLER) != 201)
+
+
+def values_in(size_mib):
+    """The program has no /stats, so its size shows only in how many values it takes."""
+    return size_mib * MIB // (len(FILLER) + MAX_OVERHEAD_BYTES)
+
+
+def test_the_minimal_map_follows_the_memory_limit():
+    with group_with_key(1) as [pod]:
+        taken = fill(pod)
+        same("minimal: 32Mi hold 8 MiB", taken, values_in(8))
+
+        pod.resize(64)
+        eventually("minimal: a higher limit makes room in place", lambda: pod.status("PUT", f"/map/{taken}", FILLER) == 201)
+        same("minimal: 64Mi hold 24 MiB", fill(pod, taken + 1), values_in(24))
 
 
 def test_minimal_pods_with_a_map_larger_than_the_memory():
     with group_with_key(2, "--env=MAX_STORE_BYTES=64MiB") as pods:
         pod, peer = pods
-        taken = next(n for n in range(640) if pod.status("PUT", f"/map/{n}", LARGE[:100_000]) != 201)
+        taken = fill(pod)
         status, reason = pod.request("PUT", "/map/large", LARGE)
         check(status == 507 and b"raise the memory limit" in reason, f"minimal: writes stop at its memory, after {taken}", reason)
 
         eventually("minimal: the peer has that map", lambda: all(peer.status("GET", f"/map/{n}") == 200 for n in range(taken)))
-        check(taken > 100 and all(it.has_survived() for it in pods), "minimal: both survive it", pod.log())
+        check(taken == values_in(8) and all(it.has_survived() for it in pods), "minimal: both survive it, with 8 MiB", pod.log())
 
 
 def test_minimal_pods_hold_a_crowd():
@@ -82,4 +106,4 @@ def test_minimal_pods_hold_a_crowd():
         expected = [(200, len(LARGE)), (204, 0), (204, 0), (200, len(LARGE))]
         check(results == [expected] * CONNECTIONS, f"minimal: {CONNECTIONS} connections read and write 1 MiB at once", results[:3])
         eventually("minimal: the peer has the map", lambda: peer.request("GET", "/map/a") == (200, LARGE))
-        check(all(it.has_survived() for it in pods), "minimal: with a key, within 31Mi", pod.log())
+        check(all(it.has_survived() for it in pods), "minimal: with a key, within 32Mi", pod.log())

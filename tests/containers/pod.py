@@ -3,7 +3,9 @@
 import base64
 import contextlib
 import ctypes
+import itertools
 import os
+import re
 import socket
 import sys
 import tempfile
@@ -12,10 +14,12 @@ from pathlib import Path
 from harness import HANG_LIMIT_SECS, ROOT
 from harness.commands import attempt, run
 from harness.sidecar import Endpoint
+from options import environment, memory
 
 IMAGE = os.environ["TEST_IMAGE"]
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
 CLONE_NEWNET = 0x40000000
+MIB = 1 << 20
 
 # Stands for the manifest's Secret, and is removed when the tests end.
 SECRET = tempfile.TemporaryDirectory()
@@ -23,6 +27,8 @@ KEY_FILE = Path(SECRET.name, "gossip.keys")
 KEY_FILE.write_bytes(base64.b64encode(os.urandom(32)))
 KEY_FILE.chmod(0o644)
 KEY_FILE.parent.chmod(0o755)
+
+serial_numbers = itertools.count()
 
 
 def docker(*arguments):
@@ -68,19 +74,35 @@ def group(size, *flags, image=IMAGE):
         yield pods
 
 
+def newcomer_beside(pod, *flags, ip="127.0.0.2"):
+    """Starts a pod as a roll-out does, while the ready Service lists this one. Does not wait until it is ready."""
+    return pod_at(ip, [pod.ip, ip], pod, f"--env=READY_DNS_NAME={pod.ip}", *flags).started()
+
+
+def job_beside(pods, *flags):
+    """Starts the sidecar of deploy/job.yaml. Does not wait until it is ready."""
+    of_job = environment(GUEST="true", MY_POD_IP="", READY_TIMEOUT="10m")
+    return pod_at("127.0.1.1", [pod.ip for pod in pods], pods[0], *of_job, *flags).started()
+
+
 @contextlib.contextmanager
 def guest_of(pods, *flags):
-    guest = pod_at("127.0.1.1", [pod.ip for pod in pods], pods[0], "--env=GUEST=true", "--env=READY_DNS_NAME=", *flags)
-    with guest.started():
+    with job_beside(pods, *flags) as guest:
         guest.wait_until_ready()
         yield guest
 
 
 def pod_at(ip, listed_ips, owner_of_network, *flags, image=IMAGE):
     settings = {"SERVICE_DNS_NAME": ",".join(listed_ips), "CLIENT_BIND": ip, "PEER_BIND": ip, "METRICS_BIND": f"{ip}:46748"}
-    environment = [f"--env={name}={value}" for name, value in settings.items()]
     network = f"container:{owner_of_network.name}" if owner_of_network else "none"
-    return Pod(*environment, *flags, ip=ip, network=network, image=image)
+    return Pod(*environment(**settings), *flags, ip=ip, network=network, image=image)
+
+
+@contextlib.contextmanager
+def first_pod(*flags):
+    """A pod that leaves the other addresses of its network to newcomers and guests."""
+    with group(1, *flags) as [pod]:
+        yield pod
 
 
 @contextlib.contextmanager
@@ -97,7 +119,7 @@ class Pod(Endpoint):
     def __init__(self, *flags, ip="127.0.0.1", network="none", image=IMAGE):
         super().__init__(ip, 80)
         self.image = image
-        self.name = f"gossip-containers-{os.getpid()}-{ip}"
+        self.name = f"gossip-containers-{os.getpid()}-{next(serial_numbers)}-{ip}"
 
         self.flags = run(sys.executable, ROOT / "tests/scripts/lib/pod.py", self.name, "default", ip).splitlines()
         self.flags += [f"--volume={SECRET.name}:/etc/gossip:ro"]
@@ -117,9 +139,16 @@ class Pod(Endpoint):
                 docker("start", self.name)
                 self.pid = self.fact(".State.Pid")
                 with network_of(self.pid):
-                    yield
+                    yield self
             finally:
                 docker("rm", "--force", self.name)
+
+    def stop(self):
+        docker("stop", "--time", str(HANG_LIMIT_SECS), self.name)
+
+    def resize(self, limit_mib):
+        """Changes the memory limit in place."""
+        docker("update", *memory(limit_mib), self.name)
 
     def fact(self, path):
         return fact(self.name, path)
@@ -129,6 +158,17 @@ class Pod(Endpoint):
 
     def log(self):
         return log_of(self.name)
+
+    def size_mib(self):
+        """How large the map may grow."""
+        return self.stat("maxStoreBytes") / MIB
+
+    def used_mib(self):
+        return self.stat("storeBytes") / MIB
+
+    def problems(self):
+        """What /problems says, by the name of the problem."""
+        return dict(re.findall(r"^(\w+): (.*)", self.get("/problems").decode(), re.MULTILINE))
 
     def resident_mib(self):
         return self.process_status("VmRSS") / 1024
