@@ -20,6 +20,12 @@ def yaml_block(page, words):
     return yaml.safe_load(block(page, words))
 
 
+def larger_map_patch():
+    """The manual's patch, which raises the sidecar's memory limit to 64Mi."""
+    [patch] = yaml_block("docs/INSTALL.md", "limits: {memory:")
+    return patch
+
+
 def cure(words):
     return inline_code("docs/PROBLEMS.md", words)
 

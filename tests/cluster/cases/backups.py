@@ -10,7 +10,7 @@ from case import case
 from cases.snapshots import offer_folder
 from harness.commands import attempt
 from harness.pages import CLUSTER_INSTALL, block, inline_code
-from project import RELEASE, yaml_block
+from project import RELEASE, larger_map_patch, yaml_block
 from waits import until
 
 PAGE = "docs/OPERATIONS.md"
@@ -32,7 +32,7 @@ CRAMPED_BACKUP = """
 kind: CronJob
 metadata: {name: any}
 spec: {jobTemplate: {spec: {template: {spec: {initContainers: [
-  {name: gossip-sidecar, env: [{name: MAX_STORE_BYTES, value: 4MiB}, {name: READY_TIMEOUT, value: 10s}]}]}}}}}
+  {name: gossip-sidecar, resources: {limits: {memory: 32Mi}}, env: [{name: READY_TIMEOUT, value: 10s}]}]}}}}}
 """
 
 
@@ -296,16 +296,16 @@ def check_removal(group):
 
 @case("backup-larger-map")
 def a_larger_map_needs_only_the_groups_patch(group):
-    [larger] = yaml_block("docs/INSTALL.md", "MAX_STORE_BYTES")
+    larger = larger_map_patch()
     install(group, make_quiet, patches=[larger, {"target": {"kind": "CronJob"}, "patch": CRAMPED_BACKUP}])
 
     said, failed = fail(group, FIRST_BACKUP)
     group.check("map is empty" in said and len(failed) == 1, "the backup of an empty map fails, and a run by hand is not tried again", said)
 
-    keys = {f"pages/{number}": f"{number:01000}" for number in range(7000)}
+    keys = {f"pages/{number}": f"{number:01000}" for number in range(11_000)}
     write_keys(group, keys)
     said, _ = fail(group, FIRST_BACKUP)
-    group.check(re.search("does not fit.*MAX_STORE_BYTES", said), "a backup that is too small says so", said)
+    group.check(re.search("does not fit.*memory limit", said), "a backup that is too small says so", said)
     group.check(len(fail_as_scheduled(group, "cramped")) == 3, "a scheduled one has three tries, whose pods stay with their logs")
 
     group.customize(patches=[larger])

@@ -14,8 +14,8 @@ from waits import until
 
 KEYS = 10_000
 
-# With this many bytes in each value, the keys take most of the 4 MiB that the manifests allow.
-VALUE_BYTES = 200
+# With this many bytes in each value, the keys take most of the 8 MiB that the manifests allow.
+VALUE_BYTES = 600
 
 # Two programs that read their file only when they are told to. Each says what it has read.
 SIGNALLED = """printf nginx >/proc/self/comm; sleep 3

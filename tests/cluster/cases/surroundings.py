@@ -11,7 +11,7 @@ from daemons import Daemon
 from group import sidecar_age_secs, sidecar_status
 from harness.pages import block
 from harness.sidecar import request
-from project import commands_in_head, cure, yaml_block
+from project import commands_in_head, cure, larger_map_patch, yaml_block
 from stalls import await_stall, check_serving
 from waits import until
 
@@ -25,7 +25,7 @@ PROMETHEUS_PORT = 9090
 
 def patch_sidecar(group, **fields):
     """Patches the sidecar's container in the way that the manual shows."""
-    patch = yaml_block("docs/INSTALL.md", "MAX_STORE_BYTES")[0]
+    patch = larger_map_patch()
     body = yaml.safe_load(patch["patch"])
     body["spec"]["template"]["spec"]["initContainers"] = [{"name": "gossip-sidecar", **fields}]
     group.customize(patches=[patch | {"patch": yaml.safe_dump(body)}])
