@@ -52,7 +52,8 @@ def test_a_snapshot_that_does_not_fit_is_left_alone():
             check(status == 503 and pod.has_survived(), "29 MiB on disk: a pod with 32Mi stays unready", (status, pod.log()))
 
             for where, said in [("/readyz", reason.decode()), ("the problem", pod.problems().get("memory_limit", ""))]:
-                check("snapshot" in said.lower() and "memory limit" in said, f"29 MiB on disk: {where} names the snapshot and the limit", said)
+                names_both = "snapshot" in said.lower() and "memory limit" in said
+                check(names_both, f"29 MiB on disk: {where} names the snapshot and the limit", said)
             pod.stop()
         same("29 MiB on disk: the pod has stopped, and the files are as they were", checksums(folder), before)
 
