@@ -301,9 +301,9 @@ class Group:
     # --- checks ---
 
     def map_of(self, pod):
-        """Also of a pod that has given up waiting for a dead one. Its export fails, but prints the keys that it has."""
+        """Also of a pod that is full, or has given up waiting for a dead one. Its export fails, but prints the keys that it has."""
         done = self.try_sidecar("export", pod=pod)
-        return parse_export(done.stdout if "may lack keys" in done.stderr else output_of(done))
+        return parse_export(done.stdout if "the export may be incomplete" in done.stderr else output_of(done))
 
     def latecomers(self):
         """The applications that started after the landmark was written, and whether each found it."""
