@@ -17,7 +17,8 @@ def test_a_job_needs_the_pods_limit():
         with job_beside([pod], *memory(32)) as guest:
             maps.check_waits("a Job with 32Mi beside 64Mi: its sidecar", guest)
             log = guest.log()
-            check("memory limit" in log and ADVICE not in log, "a Job with 32Mi beside 64Mi: its log names the limit, and no setting", log)
+            is_advised = "raise the memory limit" in log and ADVICE not in log
+            check(is_advised, "a Job with 32Mi beside 64Mi: its log says to raise the limit, and to delete no line", log)
 
         with job_beside([pod], *memory(64)) as guest:
             maps.check_has_map("a Job with the pods' limit: its sidecar", guest, maps.contents(pod))

@@ -66,11 +66,11 @@ def check_is_full(text, pod):
 
 
 def exceeds_its_size(pod):
-    return "a roll-out stalls" in pod.problems().get("full", "")
+    return "a new pod cannot copy it" in pod.problems().get("full", "")
 
 
 def check_exceeds_its_size(text, pod):
-    check(exceeds_its_size(pod) and pod.has_survived(), f"{text} says that a roll-out would stall", pod.problems())
+    check(exceeds_its_size(pod) and pod.has_survived(), f"{text} says that a new pod cannot copy its map", pod.problems())
 
 
 def check_guest_stops_at(text, guest, pod, size_mib):

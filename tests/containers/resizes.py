@@ -93,7 +93,8 @@ def test_a_full_map_is_enlarged_and_shrunk_in_place():
         same("in place: it takes a shorter value and a deletion, but no new key", statuses, [204, 204, 507])
 
         pod.resize(64)
-        eventually("in place: in 64Mi again, a roll-out would not stall", lambda: not maps.exceeds_its_size(pod), pod.problems)
+        until_same(pod.size_mib, 24)
+        check(not maps.exceeds_its_size(pod), "in place: in 64Mi again, a new pod could copy its map", pod.problems())
         same("in place: and it takes new keys", maps.add_keys(pod), 204)
         same("in place: the log has warned only once", pod.log().count(NEARLY_FULL), 1)
 
