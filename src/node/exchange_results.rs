@@ -20,10 +20,15 @@ impl Node {
 
         let mut store = self.store();
         let effects = self.state().record_call(&mut store, peer, exchange, self.uptime_ms());
+        let is_full_guest = self.config.is_guest && store.is_full();
         drop(store);
 
         if summary.verified.larger_peer_size.is_some() {
             warn_of_larger_pod(self);
+        }
+        // A larger pod may send only what fits, so that the guest itself refuses nothing.
+        if is_full_guest {
+            warn_of_refused_records(|| room::describe(&self.store(), wall_time()));
         }
         if effects.has_clock_jumped {
             self.send_event(Event::ClockWasSet);
