@@ -28,6 +28,9 @@ pub const CASES: &[(&str, fn())] = &[
     ("waiting-clients", waiting_clients),
 ];
 
+/// Leaves the memory beyond the manifest's limit to connections.
+const USUAL_SIZE: [&str; 2] = ["--max-store-bytes", "8MiB"];
+
 /// A socket that is closed in the orderly way lives on in the kernel, with all that it has not
 /// sent.
 fn unread_responses() {
@@ -151,7 +154,7 @@ fn unread_pipelines() {
 
 /// A larger limit allows more connections than the manifest's, and the last is as quick as any.
 fn many_connections() {
-    let _sidecar = Sidecar::full_within(64 * MIB, Group::ALONE);
+    let _sidecar = Sidecar::start(64 * MIB, Group::ALONE, &USUAL_SIZE).filled();
     let request = put("100kB", &"v".repeat(100_000));
 
     let time_upload = |mut client: Client| {
@@ -173,7 +176,7 @@ fn many_connections() {
 
 /// As when a pod is resized in place.
 fn limit_lowered() {
-    let _sidecar = Sidecar::full_within(64 * MIB, Group::SMALL);
+    let _sidecar = Sidecar::start(64 * MIB, Group::SMALL, &USUAL_SIZE).filled();
 
     // A limit that suffices shows nowhere, so there is no condition to wait for.
     set_limit(manifest_limit_bytes());
@@ -184,7 +187,7 @@ fn limit_lowered() {
 }
 
 fn limit_raised() {
-    let _sidecar = Sidecar::full_within(16 * MIB, Group::SMALL);
+    let _sidecar = Sidecar::start(16 * MIB, Group::SMALL, &[]).filled();
     let is_named = || problems().contains("memory_limit: the container has 16384 KiB");
     let check_names_it = || {
         let output = command(&["check"]).output().unwrap();
