@@ -2,9 +2,8 @@
 //! `LOG_CHANGES`.
 
 use crate::checks::{check, eventually};
-use crate::power::SNAPSHOT_FILE;
+use crate::ram_disk::SNAPSHOT_FILE;
 use crate::sidecar::{MIB, Sidecar, metric};
-use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -16,8 +15,6 @@ const RELOAD_PAUSE: Duration = Duration::from_secs(5);
 
 /// Prepares what they need, and returns the sidecar's flags.
 pub fn turn_on() -> [&'static str; 6] {
-    mount_ram_disk();
-
     fs::create_dir(DEFAULTS_DIR).unwrap();
     let value = "d".repeat(MIB / DEFAULTS - 10);
     for number in 1..DEFAULTS {
@@ -31,14 +28,6 @@ pub fn turn_on() -> [&'static str; 6] {
     });
 
     ["--snapshot-file", SNAPSHOT_FILE, "--defaults-dir", DEFAULTS_DIR, "--log-changes", "*"]
-}
-
-/// With a disk of the machine the clock would be real, and files in `tmpfs` would be charged to the
-/// container.
-fn mount_ram_disk() {
-    let script = "modprobe brd rd_nr=1 rd_size=262144 && mke2fs /dev/ram0 >/dev/null &&
-                  mount -t ext4 /dev/ram0 /data && mkdir -m 777 /data/volume";
-    assert!(Command::new("sh").args(["-c", script]).status().unwrap().success());
 }
 
 pub fn check_used(sidecar: &Sidecar) {

@@ -9,6 +9,7 @@
 mod harness_http;
 mod checks;
 mod http;
+mod ram_disk;
 mod sidecar;
 mod peers;
 mod witnesses;
