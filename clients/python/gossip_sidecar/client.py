@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPException, HTTPMessage, HTTPResponse, RemoteDisconnected
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, overload
 from urllib.parse import quote, urlencode, urlsplit
 from uuid import UUID
 
@@ -93,6 +93,12 @@ class Client:
             raise ValueError("the timeout must be a positive number of seconds")
 
         self._transport = _Transport(address, _first_token(token or ""), timeout)
+
+    @overload
+    def get(self, key: str | int, default: str, *, wait: float | None = None) -> str: ...
+
+    @overload
+    def get(self, key: str | int, default: str | None = None, *, wait: float | None = None) -> str | None: ...
 
     def get(self, key: str | int, default: str | None = None, *, wait: float | None = None) -> str | None:
         """The value as text, or `default` if the key is absent. `wait` gives the key that long to appear."""
@@ -248,6 +254,12 @@ class LiveCopy:
         self._restart_if_forked()
         self._wait_is_over.wait(timeout)
         self._loaded_entries()
+
+    @overload
+    def get(self, key: str | int, default: str) -> str: ...
+
+    @overload
+    def get(self, key: str | int, default: str | None = None) -> str | None: ...
 
     def get(self, key: str | int, default: str | None = None) -> str | None:
         """The value as text, or `default` if the key is absent. Like `entry` and `entries`, it raises until the first copy is there."""
