@@ -1,6 +1,7 @@
 """What only the Python client can meet: forks, also those of the real gunicorn and uWSGI, and callbacks that a thread cannot serve.
 
-Usage: tests/clients/forks.py BINARY    Needs gunicorn and uwsgi_python3. The last line is the verdict: "client-forks: N passed, N failed".
+Usage: tests/clients/forks.py BINARY    Needs gunicorn, gevent and uwsgi_python3.
+The last line is the verdict: "client-forks: N passed, N failed".
 """
 
 import ctypes
@@ -8,13 +9,16 @@ import functools
 import json
 import os
 import pickle
+import shutil
 import signal
 import sys
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 from harness import HANG_LIMIT_SECS, ROOT
+from harness.commands import attempt
 from harness.proxy import Proxy
 from harness.report import assert_same, check, suite
 from harness.sidecar import frozen, new_ip, request
@@ -191,6 +195,14 @@ def the_workers_follow(stage, sidecar, command):
     all_workers_answer("third")
 
 
+def greenlets_stay_behind(stage, sidecar):
+    """gunicorn's Python is the one that has gevent."""
+    python = Path(shutil.which("gunicorn")).resolve().with_name("python")
+    variables = {"PYTHONPATH": f"{ROOT}/clients/python", "GOSSIP_SIDECAR_URL": sidecar.url}
+    done = attempt(python, "-B", ROOT / "tests/clients/greenlets.py", env=variables)
+    assert_same((done.stderr, done.stdout), ("", "each change once\n" * (WORKERS + 1)))
+
+
 async def evict():
     pass
 
@@ -213,6 +225,7 @@ def cases():
     gunicorn = f"gunicorn wsgi --preload --workers {WORKERS} --bind {{address}} --log-level error"
     uwsgi = f"uwsgi_python3 --module wsgi --master --enable-threads --processes {WORKERS} --http-socket {{address}} --logto uwsgi.log"
     yield "gunicorn", the_workers_follow, [gunicorn]
+    yield "gevent", greenlets_stay_behind, []
     yield "uWSGI", the_workers_follow, [uwsgi]
     yield "uWSGI with hooks", the_workers_follow, [f"{uwsgi} --py-call-uwsgi-fork-hooks"]
 

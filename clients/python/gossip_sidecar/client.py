@@ -11,6 +11,7 @@ import encodings.idna  # noqa: F401 - else the first connection imports this, an
 import enum
 import functools
 import inspect
+import io
 import json
 import logging
 import math
@@ -301,7 +302,7 @@ class LiveCopy:
         self._catch_up_until = time.monotonic() + catch_up_s
         self._failure: SidecarError | None = None
 
-        self._thread = threading.Thread(target=self._run, name=f"follow {self._prefix}", daemon=True)
+        self._thread = threading.Thread(target=self._run, args=[os.getpid()], name=f"follow {self._prefix}", daemon=True)
         self._pid = os.getpid()
         self._thread.start()
 
@@ -332,17 +333,18 @@ class LiveCopy:
         if time_left > 0 and threading.current_thread() is not self._thread:
             self._first_attempt_is_over.wait(time_left)
 
-    def _run(self) -> None:
+    def _run(self, pid: int) -> None:
         while not self._is_closed:
+            _stop_if_forked(pid)
             try:
-                self._read_feed()
-            except SidecarError as failure:
-                self._note_failure(failure)
-            except (ValueError, LookupError) as error:
-                self._note_failure(SidecarError(None, f"the sidecar's answer is malformed: {error!r}"))
+                self._read_feed(pid)
+            except (SidecarError, ValueError, LookupError) as error:
+                _stop_if_forked(pid)
+                malformed = SidecarError(None, f"the sidecar's answer is malformed: {error!r}")
+                self._note_failure(error if isinstance(error, SidecarError) else malformed)
             time.sleep(_RECONNECT_DELAY_S)
 
-    def _read_feed(self) -> None:
+    def _read_feed(self, pid: int) -> None:
         """Each connection begins with all keys. Returns once a sidecar that lacked keys has the map, to get them all again."""
         # Only a sidecar that is ready knows whether it lacks keys. A starting one would accept the feed, and keep silent.
         self._read("/readyz")
@@ -350,6 +352,7 @@ class LiveCopy:
         asked_at = time.monotonic()
 
         for name, record in self._transport.events(self._prefix):
+            _stop_if_forked(pid)
             if self._is_closed:
                 return
             self._last_read_at = time.monotonic()
@@ -535,7 +538,7 @@ class _Transport:
         """Yields the name and data of each event, id and heartbeat of a feed. Raises when the feed ends."""
         query = {"prefix": prefix, "heartbeat": _duration(_HEARTBEAT_S)}
         headers = {"Accept": "text/event-stream"}
-        with self._explaining_failures(), closing(_Connection(self.address)) as connection, \
+        with self._explaining_failures(), closing(_FeedConnection(self.address)) as connection, \
                 self._send(connection, "GET", "/map", query=query, headers=headers) as response:
             if response.status >= 300:
                 raise _refusal(response.status, response.read())
@@ -634,7 +637,7 @@ class _QuickResponse(HTTPResponse):
 class _Connection(HTTPConnection):
     """Unlike urllib, http.client uses no proxy from the environment."""
 
-    response_class = _QuickResponse
+    response_class: type[HTTPResponse] = _QuickResponse
     sock: Any = None
     idle_since = 0.0
 
@@ -668,6 +671,46 @@ class _Connection(HTTPConnection):
         except OSError as error:
             return isinstance(error, BlockingIOError) and time.monotonic() - self.idle_since < _MAX_IDLE_S
         return False
+
+
+class _UnsharedReader(io.RawIOBase):
+    """Takes bytes from a socket only in the process that has opened it. Under gevent, a read that waits goes on in each forked process."""
+
+    def __init__(self, sock: socket.socket) -> None:
+        self._sock = sock
+        self._file = sock.makefile("rb", buffering=0)
+        self._pid = os.getpid()
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int | None:
+        self._sock.recv(1, socket.MSG_PEEK)
+        return self._file.readinto(buffer) if os.getpid() == self._pid else 0
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()
+
+
+class _FeedResponse(_QuickResponse):
+    def __init__(self, sock: socket.socket, **options: Any) -> None:
+        super().__init__(sock, **options)
+        self.fp.close()
+        self.fp = io.BufferedReader(_UnsharedReader(sock))
+
+
+class _FeedConnection(_Connection):
+    response_class = _FeedResponse
+
+
+def _stop_if_forked(pid: int) -> None:
+    """Under gevent a thread lives on in a forked process, beside the one that this process starts for itself.
+
+    It waits for ever, since `threading` has forgotten it in the fork, and would log a KeyError if it ended.
+    """
+    if os.getpid() != pid:
+        threading.Event().wait()
 
 
 def _take_usable(idle: deque[_Connection]) -> _Connection | None:
