@@ -1,40 +1,36 @@
-"""Sessions whose logouts stick, for any framework. docs/internals/SESSIONS.md gives the reason for each step.
+"""Sessions whose logouts stick, for any framework.
 
-A session is two keys, and exists while both do:
-
-    sessions/HASH      the marker, which is empty. Only the login writes it, so no later save can beat its deletion.
-    sessions/HASH/d    the data, as JSON. Each save rewrites it, and so renews its ttl.
+This file has the steps, and _session_layout.py the keys. docs/internals/SESSIONS.md gives the reason for each step.
 """
 
 from __future__ import annotations
 
-import base64
-import hashlib
 import hmac
 import json
 import secrets
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Union
 
+from ._session_layout import LONGEST_TTL, Content, Keys, Layout, keys_to_delete, ordinary_in, session_in, visitor_in, visitor_value
 from .client import Client, Entry, SidecarError
 
 Secrets = Union[str, bytes, Sequence[Union[str, bytes]]]
 
-_DAY = 86_400
-_LONGEST_TTL = 366 * _DAY
 # Beside a dead pod, each login and save takes this long.
 _WRITE_WAIT_S = 1
 # Unchanged data is written again only once its expiry would move by this much, or by a tenth of its age.
 _RENEWAL_STEP_S = 60
+# A logout usually takes two deletions, and one more each time that another pod's write crosses it.
+_MAX_DELETIONS = 8
+# The sidecar limits the length of a request that names several keys.
+_KEYS_PER_DELETION = 200
 
 # In hexadecimal digits. Together they fit the 40 characters that Django allows.
 _RANDOM_DIGITS = 32
 _SIGNATURE_DIGITS = 8
-# In characters of base64, for 132 bits.
-_HASH_LENGTH = 22
 
 
 class SessionEnded(Exception):
@@ -71,6 +67,15 @@ class Session:
     data: Any
     _stored: _Stored | None = field(default=None, repr=False, compare=False)
 
+    def replace_data(self, data: Any, assigned_keys: Iterable[str]) -> None:
+        """After an assignment, the next save writes even unchanged data, since another request may have changed the stored one.
+
+        Keys that begin with an underscore do not count. Frameworks assign those in each request, as for the expiry.
+        """
+        self.data = data
+        if any(not str(key).startswith("_") for key in assigned_keys):
+            self._stored = None
+
 
 class Sessions:
     """Times are in seconds. A session's `age` is how long it lasts without a save. Any failure raises SidecarError."""
@@ -79,80 +84,87 @@ class Sessions:
                  longest: float | None = None, serializer: Serializer | None = None) -> None:
         """`secret` signs the ids. Of a list, the first one signs, and all are accepted.
 
-        `longest` is how long a session lasts with any number of saves: by default twice its first age, and at least a day.
+        `longest` is how long a session lasts with any number of saves: by default there is no such limit.
         """
         if not secret:
             raise ValueError("the secret is empty")
-        if longest is not None and not 0 < longest <= _LONGEST_TTL:
+        if longest is not None and not 0 < longest <= LONGEST_TTL:
             raise ValueError("longest must be a positive number of seconds, of up to 366 days")
 
         self._secret = secret
         self._client = client or Client()
-        self._prefix = prefix
-        self._longest = longest
+        self._layout = Layout(prefix, longest)
         self._serializer = serializer or _CompactJson()
 
     def new_id(self) -> str:
         return _signed(secrets.token_hex(_RANDOM_DIGITS // 2), self._secrets()[0])
 
-    def create(self, data: Any, age: float, new_id: str | None = None) -> Session:
-        """Logs in. Never pass an id that a client has had: that would undo its logout."""
+    def create(self, data: Any, age: float, new_id: str | None = None, *, is_visitor: bool = False) -> Session:
+        """Logs in. Never pass an id that a client has had: that would undo its logout.
+
+        `is_visitor` is for somebody who is not logged in, and may be a crawler. That session ends unless it is loaded within 30 minutes.
+        """
         session = Session(new_id or self.new_id(), data)
-        text = self._serializer.dumps(data)
+        content = Content(self._serializer.dumps(data), min(age, LONGEST_TTL))
         if age <= 0:
             return session
 
-        marker, _ = self._keys(session.id)
-        life = self._longest or max(2 * age, _DAY)
-        with _explaining_full_map():
-            self._client.put(marker, "", ttl=min(life, _LONGEST_TTL))
+        keys = self._layout.keys_of_id(session.id)
+        if is_visitor:
+            self._write_visitor(keys, content)
+        else:
+            self._write_login(keys, content)
 
-        # A pod that confirms the data also has the marker, since that is an earlier write of this pod.
-        try:
-            self._write_data(session.id, text, age)
-        except SidecarError as error:
-            if error.status:
-                self._client.delete(marker)
-            raise
-
-        session._stored = _Stored(text, time.monotonic() + age)
+        session._stored = _stored_now(content)
         return session
 
     def load(self, session_id: str | None) -> Session | None:
-        """Returns None if the id is unknown, logged out or expired."""
+        """Returns None if the id is unknown, logged out or expired. A new visitor's session becomes an ordinary one."""
         if not session_id or not self._is_signed(session_id):
             return None
 
-        entry = self._data_entry(session_id)
-        if entry is None:
-            return None
+        keys = self._layout.keys_of_id(session_id)
+        found = self._client.entries_of(keys)
+        if visitor := visitor_in(found, keys):
+            # In a full map the visitor stays new.
+            with _bearing(507):
+                self._make_ordinary(keys, visitor)
+            found = self._client.entries_of(keys)
 
-        stored = _Stored(entry.text, time.monotonic() + (entry.ttl or 0))
-        return Session(session_id, self._serializer.loads(stored.text), stored)
+        content = session_in(found, keys)
+        return Session(session_id, self._serializer.loads(content.text), _stored_now(content)) if content else None
 
     def save(self, session: Session, age: float) -> None:
-        """Writes the session's data, and renews its age. Raises SessionEnded if the session is gone."""
+        """Writes the session's data if it has changed, and renews its age. Raises SessionEnded if the session is gone."""
         if age <= 0:
             self.retire(session.id)
             return
 
-        wanted = _Stored(self._serializer.dumps(session.data), time.monotonic() + age)
-        stored = session._stored
-        with _bearing(412):
-            if not stored or stored.text != wanted.text:
-                self._write_data(session.id, wanted.text, age, if_match="*")
-            elif abs(wanted.expires_at - stored.expires_at) < min(_RENEWAL_STEP_S, age / 10):
-                return
-            elif present := self._data_entry(session.id):
-                # A mere renewal keeps what another request has saved.
-                self._write_data(session.id, present.text, age, if_match=present.etag)
+        content = Content(self._serializer.dumps(session.data), min(age, LONGEST_TTL))
+        before, wanted = session._stored, _stored_now(content)
+        is_changed = before is None or before.text != wanted.text
+        if before and not is_changed and abs(wanted.expires_at - before.expires_at) < min(_RENEWAL_STEP_S, age / 10):
+            return
 
-        # The write may have beaten the deletion of the data by a logout on another pod.
-        if self._data_entry(session.id) is None:
-            _, data_key = self._keys(session.id)
+        keys = self._layout.keys_of_id(session.id)
+        with _bearing(412):
+            if is_changed:
+                self._write(keys.data, content.text, content.age, if_match="*")
+            elif present := self._client.entry(keys.data):
+                # A mere renewal keeps what another request has saved.
+                self._write(keys.data, present.text, content.age, if_match=present.etag)
+
+        found = self._client.entries_of(keys)
+        if ordinary_in(found, keys):
+            self._renew_marker_if_due(keys, found[keys.marker], content.age)
+        elif not visitor_in(found, keys):
+            # The write may have beaten the deletion of the data by a logout on another pod.
             with _bearing(412):
-                self._client.delete(data_key, if_match="*")
+                self._client.delete(keys.data, if_match="*")
             raise SessionEnded
+        elif is_changed:
+            with _bearing(412):
+                self._write_visitor(keys, content, if_match=found[keys.visitor].etag)
         session._stored = wanted
 
     def log_out(self, session_id: str | None) -> None:
@@ -160,37 +172,106 @@ class Sessions:
         if not session_id:
             return
 
-        marker, data_key = self._keys(session_id)
-        if self._client.entry(marker) is None:
-            if not self._is_signed(session_id):
-                return
-
+        keys = self._layout.keys_of_id(session_id)
+        found = self._client.entries_of([keys.marker, keys.visitor])
+        if found:
+            self._delete_until_gone(keys_to_delete(found, keys))
+        elif self._is_signed(session_id):
             # A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
             with _bearing(507):
-                self._client.put(marker, "ended", ttl=_LONGEST_TTL)
-        self._client.delete_many([marker, data_key], replicas="ready")
+                self._client.put(keys.marker, "ended", ttl=LONGEST_TTL)
+            self._delete_until_gone(keys)
 
     def retire(self, session_id: str) -> bool:
         """Ends a loaded session without waiting for other pods, as when a login replaces it. Returns whether it was still there."""
-        return self._client.delete_many(self._keys(session_id)) > 0
+        keys = self._layout.keys_of_id(session_id)
+        found = self._client.entries_of(keys)
+        return self._client.delete_many(found) > 0 and session_in(found, keys) is not None
 
-    def _data_entry(self, session_id: str) -> Entry | None:
-        marker, data_key = self._keys(session_id)
-        found = self._client.entries_of([marker, data_key])
-        has_marker = marker in found and not found[marker].value
-        return found.get(data_key) if has_marker else None
+    def find(self, is_wanted: Callable[[Any], object]) -> list[Any]:
+        """The data of each wanted session that this pod has. It reads all sessions under the prefix, of any application."""
+        return list(self._wanted_in(self._client.entries(self._layout.prefix), is_wanted).values())
 
-    def _write_data(self, session_id: str, text: str, age: float, if_match: str | None = None) -> None:
+    def log_out_all(self, is_wanted: Callable[[Any], object]) -> int:
+        """Logs out each wanted session that any ready pod has, and returns their number. If it raises, repeat it."""
+        try:
+            self._catch_up("ready")
+        finally:
+            # Beside a dead pod, the sessions still end on the pods that answer.
+            count = self._log_out_known(is_wanted)
+        return count
+
+    def _log_out_known(self, is_wanted: Callable[[Any], object]) -> int:
+        found = self._client.entries(self._layout.prefix)
+        wanted = self._wanted_in(found, is_wanted)
+
+        names = [name for keys in wanted for name in keys_to_delete(found, keys)]
+        for start in range(0, len(names), _KEYS_PER_DELETION):
+            self._delete_until_gone(names[start : start + _KEYS_PER_DELETION])
+        return len(wanted)
+
+    def _wanted_in(self, found: dict[str, Entry], is_wanted: Callable[[Any], object]) -> dict[Keys, Any]:
+        sessions = {keys: self._serializer.loads(content.text) for keys, content in self._layout.sessions_in(found).items()}
+        return {keys: data for keys, data in sessions.items() if is_wanted(data)}
+
+    def _write_login(self, keys: Keys, content: Content) -> None:
+        with _explaining_full_map():
+            self._client.put(keys.marker, "", ttl=self._layout.marker_ttl(content.age))
+
+        # A pod that confirms the data also has the marker, since that is an earlier write of this pod.
+        try:
+            self._write(keys.data, content.text, content.age)
+        except SidecarError as error:
+            if error.status:
+                self._client.delete(keys.marker)
+            raise
+
+    def _write_visitor(self, keys: Keys, content: Content, if_match: str | None = None) -> None:
+        self._write(keys.visitor, visitor_value(content), self._layout.visitor_ttl(content.age), if_match=if_match)
+
+    def _make_ordinary(self, keys: Keys, visitor: Content) -> None:
+        """Several requests may do this at once, on several pods, while another one saves or logs out."""
+        # The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
+        marker_ttl = self._layout.marker_ttl(visitor.age)
+        self._client.put(keys.marker, "", ttl=marker_ttl)
+        with _bearing(412):
+            self._client.put(keys.data, visitor.text, ttl=visitor.age, if_absent=True)
+
+        # This request must not save before all pods have the data, or one of them could copy the first data over that save.
+        self._write(keys.marker, "", marker_ttl)
+
+        # The key is emptied and not deleted, so its absence means that the session has ended. The writes above have then undone that.
+        try:
+            self._client.put(keys.visitor, "", ttl=self._layout.visitor_ttl(visitor.age), if_match="*")
+        except SidecarError as error:
+            if error.status != 412:
+                raise
+            self._client.delete_many([keys.marker, keys.data])
+
+    def _renew_marker_if_due(self, keys: Keys, marker: Entry, age: float) -> None:
+        if self._layout.longest or (marker.ttl or 0) >= age:
+            return
+
+        # A logout that any pod knows of arrives first, and fails the precondition. After a failure, a later save tries again.
+        with _bearing(412, 504, 507):
+            self._catch_up("all", wait=_WRITE_WAIT_S)
+            self._client.put(keys.marker, "", ttl=self._layout.marker_ttl(age), if_match=marker.etag)
+
+    def _delete_until_gone(self, names: Sequence[str]) -> None:
+        """A write on another pod can cross a deletion, and win. The next deletion fetches that write, and counts it."""
+        for _ in range(_MAX_DELETIONS):
+            if self._client.delete_many(names, replicas="ready") == 0:
+                return
+        raise SidecarError(504, f"the session was still being written after {_MAX_DELETIONS} deletions, so repeat the logout")
+
+    def _catch_up(self, replicas: str, wait: float | None = None) -> None:
+        """Returns once this pod has all that the others had, and they all that it has. Only deleting an absent key waits for both."""
+        self._client.delete(self._layout.absent_key, replicas=replicas, wait=wait)
+
+    def _write(self, key: str, value: str, ttl: float, if_match: str | None = None) -> None:
         """After a 504 the write is kept, and a pod that is out of reach is no reason to fail the request."""
-        _, data_key = self._keys(session_id)
         with _explaining_full_map(), _bearing(504):
-            self._client.put(data_key, text, ttl=min(age, _LONGEST_TTL), if_match=if_match, replicas="ready", wait=_WRITE_WAIT_S)
-
-    def _keys(self, session_id: str) -> tuple[str, str]:
-        """With a hash, since the status page and the logs show keys."""
-        digest = hashlib.sha256(session_id.encode(errors="replace")).digest()
-        marker = self._prefix + base64.urlsafe_b64encode(digest).decode()[:_HASH_LENGTH]
-        return marker, marker + "/d"
+            self._client.put(key, value, ttl=ttl, if_match=if_match, replicas="ready", wait=_WRITE_WAIT_S)
 
     def _is_signed(self, session_id: str) -> bool:
         random_part = session_id[:_RANDOM_DIGITS]
@@ -202,16 +283,20 @@ class Sessions:
         return [secret.encode() if isinstance(secret, str) else secret for secret in listed]
 
 
+def _stored_now(content: Content) -> _Stored:
+    return _Stored(content.text, time.monotonic() + content.age)
+
+
 def _signed(random_part: str, secret: bytes) -> str:
     return random_part + hmac.digest(secret, f"session id {random_part}".encode(), "sha256").hex()[:_SIGNATURE_DIGITS]
 
 
 @contextmanager
-def _bearing(status: int) -> Iterator[None]:
+def _bearing(*statuses: int) -> Iterator[None]:
     try:
         yield
     except SidecarError as error:
-        if error.status != status:
+        if error.status not in statuses:
             raise
 
 
