@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import enum
 import functools
+import threading
+from collections.abc import Callable
 from typing import Any
 
 from asgiref.sync import sync_to_async
@@ -14,7 +16,7 @@ from django.conf import settings
 from django.contrib.sessions.backends.base import CreateError, SessionBase, UpdateError
 from django.contrib.sessions.exceptions import SessionInterrupted
 from django.core.exceptions import ImproperlyConfigured
-from django.core.signals import setting_changed
+from django.core.signals import request_finished, request_started, setting_changed
 from django.dispatch import receiver
 from django.utils.encoding import force_bytes
 from django.utils.module_loading import import_string
@@ -61,6 +63,15 @@ def _follow_overridden_settings(**_: object) -> None:
     _sessions.cache_clear()
 
 
+# Django shows a store no request. Under ASGI, a request's receivers and its middleware share a thread, but not always a context.
+_request = threading.local()
+
+
+@receiver([request_started, request_finished])
+def _note_method(environ: dict[str, Any] | None = None, scope: dict[str, Any] | None = None, **_: object) -> None:
+    _request.method = (environ or {}).get("REQUEST_METHOD") or (scope or {}).get("method")
+
+
 class _State(enum.Enum):
     USUAL = enum.auto()
     # The key is new, and the next save creates its session.
@@ -78,6 +89,35 @@ class SessionStore(SessionBase):
         self._cookie = self.session_key
         self._state = _State.USUAL
         self._last_stored: Session | None = None
+        self._may_be_crawler = getattr(_request, "method", None) in ("GET", "HEAD")
+        # Since the last save. Django never resets `modified`, and applications set that merely to renew a session.
+        self._assigned_keys: set[str] = set()
+
+    @classmethod
+    def find(cls, is_wanted: Callable[[dict[str, Any]], object]) -> list[dict[str, Any]]:
+        """See `Sessions.find`."""
+        return _sessions().find(is_wanted)
+
+    @classmethod
+    def log_out_all(cls, is_wanted: Callable[[dict[str, Any]], object]) -> int:
+        """See `Sessions.log_out_all`."""
+        return _sessions().log_out_all(is_wanted)
+
+    def __setitem__(self, key: str, value: Any) -> None:
+        super().__setitem__(key, value)
+        self._assigned_keys.add(key)
+
+    def update(self, *others: Any, **values: Any) -> None:
+        for key, value in dict(*others, **values).items():
+            self[key] = value
+
+    async def aset(self, key: str, value: Any) -> None:
+        await super().aset(key, value)
+        self._assigned_keys.add(key)
+
+    async def aupdate(self, dict_: Any) -> None:
+        for key, value in dict(dict_).items():
+            await self.aset(key, value)
 
     def exists(self, session_key: str | None) -> bool:
         return _sessions().load(session_key) is not None
@@ -102,7 +142,8 @@ class SessionStore(SessionBase):
         self.save()
 
     def cycle_key(self) -> None:
-        """Leaves the writing to `save`. So a login waits only once, and a `set_expiry` after it counts for the longest life."""
+        """Leaves the writing to `save`. So a login waits only once."""
+        self._may_be_crawler = False
         has_user = "_auth_user_id" in self  # This loads the data while the old key has it.
         if self.session_key and self._state is _State.USUAL:
             was_there = _sessions().retire(self.session_key)
@@ -126,19 +167,25 @@ class SessionStore(SessionBase):
             self._take_new_key()
 
         if self._state is _State.KEY_IS_UNWRITTEN:
-            self._last_stored = _sessions().create(data, self.get_expiry_age(), self.session_key)
+            is_visitor = self._may_be_crawler and "_auth_user_id" not in data
+            self._last_stored = _sessions().create(data, self.get_expiry_age(), self.session_key, is_visitor=is_visitor)
             self._state = _State.USUAL
-            return
+        else:
+            self._last_stored = self._save_existing(data)
+        self._assigned_keys.clear()
 
+    def _save_existing(self, data: dict[str, Any]) -> Session:
         # After `clear`, Django has not loaded the session.
         session = self._last_stored or _sessions().load(self.session_key)
         if session is None:
             raise UpdateError
-        session.data = data
+
+        session.replace_data(data, self._assigned_keys)
         try:
             _sessions().save(session, self.get_expiry_age())
         except SessionEnded:
             raise UpdateError from None
+        return session
 
     def delete(self, session_key: str | None = None) -> None:
         if session_key not in (None, self.session_key):

@@ -1,4 +1,4 @@
-"""app.session_interface = SessionInterface()
+"""app.session_interface = SessionInterface(), with `user_keys` unless the application has Flask-Login.
 
 Flask has no call for a login or a logout, so `_Session.change` tells them from what a request has done to its session.
 """
@@ -6,7 +6,7 @@ Flask has no call for a login or a logout, so `_Session.change` tells them from 
 from __future__ import annotations
 
 import enum
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
@@ -17,8 +17,8 @@ from flask.sessions import SecureCookieSession, SessionMixin, session_json_seria
 from .client import Client, SidecarError
 from .sessions import Session, SessionEnded, Sessions
 
-# Those of Flask-Login, and of Flask's tutorials.
-USER_KEYS = ("_user_id", "user_id", "user", "username", "logged_in")
+_FLASK_LOGINS_KEY = "_user_id"
+_NAME_THE_KEY = 'name what the login sets, as in SessionInterface(user_keys=["user_id"]), or ["user.sub"] for a member of a dict'
 
 
 class _Change(enum.Enum):
@@ -35,24 +35,33 @@ class _Session(SecureCookieSession):
         self.loaded = loaded
         self.new = loaded is None
         self.is_settled = False
+        self.assigned_keys: set[str] = set()
 
         self._user_keys = user_keys
-        self.first_user = self._user()
-        self._had_own_keys = self._has_own_keys()
+        self.first_user = self.user()
         # A logout changes nothing in a session that this pod lacks, as when it is repeated. So the attempt itself is noted.
         self.is_logout_wanted = False
         self._was_cleared = False
+
+    def __setitem__(self, key: str, value: Any) -> None:
+        super().__setitem__(key, value)
+        self.assigned_keys.add(key)
+
+    def update(self, *others: Any, **values: Any) -> None:
+        for key, value in dict(*others, **values).items():
+            self[key] = value
 
     def clear(self) -> None:
         self._was_cleared = True
         super().clear()
 
     def pop(self, key: str, *default: Any) -> Any:
-        self.is_logout_wanted |= key in self._user_keys
+        # Flask-Login's key does not count. With strong protection, it pops that in each request of a visitor.
+        self.is_logout_wanted |= any(key in (name, name.partition(".")[0]) for name in self._user_keys)
         return super().pop(key, *default)
 
     def change(self) -> _Change:
-        user = self._user()
+        user = self.user()
         if self._was_cleared:
             return _Change.LOGIN if user else _Change.LOGOUT
         if self.first_user.keys() - user.keys():
@@ -60,27 +69,38 @@ class _Session(SecureCookieSession):
         if user:
             return _Change.DATA if user == self.first_user else _Change.LOGIN
 
-        was_emptied = self._had_own_keys and not self._has_own_keys()
-        return _Change.LOGOUT if self.is_logout_wanted or was_emptied else _Change.DATA
+        is_unknown_here = self.cookie and not self.loaded
+        return _Change.LOGOUT if self.is_logout_wanted and is_unknown_here else _Change.DATA
 
     def has_data(self) -> bool:
         """Many applications make each visitor's session permanent, and Flask-Login then marks it as not fresh."""
         return bool(self.keys() - {"_permanent", "_fresh"})
 
-    def _user(self) -> dict[str, Any]:
-        return {key: value for key, value in self.items() if key in self._user_keys and value not in (None, "") and value is not False}
+    def user(self) -> dict[str, Any]:
+        """The values that say who is logged in, by name."""
+        values = {name: self._value_of(name) for name in (_FLASK_LOGINS_KEY, *self._user_keys)}
+        return {name: value for name, value in values.items() if value not in (None, "", {}) and value is not False}
 
-    def _has_own_keys(self) -> bool:
-        """The keys of Flask and its extensions begin with an underscore, such as `_flashes`."""
-        return any(not str(key).startswith("_") for key in self)
+    def _value_of(self, name: str) -> Any:
+        """A dict that lacks the named member is returned whole, so that the login fails."""
+        key, *members = [name] if dict.__contains__(self, name) else name.split(".")
+        value = dict.get(self, key)
+        for member in members:
+            if isinstance(value, dict):
+                value = value.get(member, value)
+        return value
 
 
 class SessionInterface(flask.sessions.SessionInterface):
     def __init__(self, client: Client | None = None, *, prefix: str = "sessions/", longest: float | None = None,
-                 user_keys: Iterable[str] = USER_KEYS) -> None:
-        """`user_keys` are the keys of a session that say who is logged in. The other options are those of `Sessions`."""
+                 user_keys: Iterable[str] | None = None) -> None:
+        """`user_keys` name what a login sets in the session, such as "user_id", or "user.sub" for a member of a dict.
+
+        Flask-Login needs none, and an application without logins passes an empty list. The other options are those of `Sessions`.
+        """
         self._sessions = Sessions(_secrets, client, prefix=prefix, longest=longest, serializer=session_json_serializer)
-        self._user_keys = (user_keys,) if isinstance(user_keys, str) else tuple(user_keys)
+        self._needs_flask_login = user_keys is None
+        self._user_keys = (user_keys,) if isinstance(user_keys, str) else tuple(user_keys or [])
 
         # Flask-Login removes its key only if the session has it.
         with suppress(ImportError):
@@ -88,9 +108,19 @@ class SessionInterface(flask.sessions.SessionInterface):
 
             user_logged_out.connect(_note_logout)
 
+    def find(self, is_wanted: Callable[[dict[str, Any]], object]) -> list[dict[str, Any]]:
+        """See `Sessions.find`."""
+        return self._sessions.find(is_wanted)
+
+    def log_out_all(self, is_wanted: Callable[[dict[str, Any]], object]) -> int:
+        """See `Sessions.log_out_all`."""
+        return self._sessions.log_out_all(is_wanted)
+
     def open_session(self, app: Flask, request: Request) -> SessionMixin | None:
         if not app.secret_key:
             return None
+        if self._needs_flask_login and not hasattr(app, "login_manager"):
+            raise TypeError(f"the application has no Flask-Login, so {_NAME_THE_KEY}")
 
         cookie = request.cookies.get(self.get_cookie_name(app))
         return _Session(cookie, self._sessions.load(cookie), self._user_keys)
@@ -104,6 +134,9 @@ class SessionInterface(flask.sessions.SessionInterface):
             response.vary.add("Cookie")
 
         change = session.change()
+        if change is _Change.LOGIN and any(isinstance(value, dict) for value in session.user().values()):
+            # Each refreshed profile would look like the login of another user.
+            raise TypeError(f"user_keys lead to a whole dict, so {_NAME_THE_KEY}")
         if change is _Change.DATA and not (self.should_set_cookie(app, session) and (session.has_data() or session.loaded)):
             return
 
@@ -116,7 +149,7 @@ class SessionInterface(flask.sessions.SessionInterface):
     def _store(self, session: _Session, change: _Change, age: float) -> str | None:
         """Returns the id that the session has now, or None if it is empty."""
         if session.loaded and session.has_data() and change is _Change.DATA:
-            session.loaded.data = dict(session)
+            session.loaded.replace_data(dict(session), session.assigned_keys)
             self._sessions.save(session.loaded, age)
             return session.loaded.id
 
@@ -126,8 +159,9 @@ class SessionInterface(flask.sessions.SessionInterface):
             # A new id would carry the user past a logout in another tab.
             raise SessionEnded
 
+        is_visitor = flask.request.method in ("GET", "HEAD") and not session.user()
         try:
-            return self._sessions.create(dict(session), age).id if session.has_data() else None
+            return self._sessions.create(dict(session), age, is_visitor=is_visitor).id if session.has_data() else None
         except SidecarError as error:
             # The logout has succeeded, even if a full map has no room for its farewell message.
             if change is _Change.LOGOUT and error.status == 507:
@@ -145,7 +179,8 @@ class SessionInterface(flask.sessions.SessionInterface):
         }
         if session_id:
             response.set_cookie(self.get_cookie_name(app), session_id, expires=self.get_expiration_time(app, session), **attributes)
-        else:
+        elif session.cookie:
+            # A request without the cookie may come from another site, which must not be able to remove it.
             response.delete_cookie(self.get_cookie_name(app), **attributes)
         response.vary.add("Cookie")
 
