@@ -77,7 +77,7 @@ export interface SessionOptions {
   client?: Client;
   /** "sessions/" by default. */
   prefix?: string;
-  /** How long a session lasts with any number of saves: by default twice its first age, and at least a day. */
+  /** How long a session lasts with any number of saves: by default there is no such limit. */
   longest?: number;
 }
 
@@ -95,14 +95,21 @@ export class Sessions<Data = any> {
   /** The secret signs the ids. Of a list, the first one signs, and all are accepted. */
   constructor(secret: Value | Value[], options?: SessionOptions);
 
-  /** Logs in. */
-  create(data: Data, age: number): Promise<Session<Data>>;
-  /** Returns null if the id is unknown, logged out or expired. */
+  /**
+   * Logs in.
+   * `isVisitor` is for somebody who is not logged in, and may be a crawler. That session ends unless it is loaded within 30 minutes.
+   */
+  create(data: Data, age: number, options?: { isVisitor?: boolean }): Promise<Session<Data>>;
+  /** Returns null if the id is unknown, logged out or expired. A new visitor's session becomes an ordinary one. */
   load(id: string | null | undefined): Promise<Session<Data> | null>;
-  /** Writes the session's data, and renews its age. Throws SessionEnded if the session is gone. */
+  /** Writes the session's data if it has changed, and renews its age. Throws SessionEnded if the session is gone. */
   save(session: Session<Data>, age: number): Promise<void>;
   /** Returns once no ready pod accepts the id, also if this pod does not know it. If it throws, keep the cookie, and repeat it. */
   logOut(id: string | null | undefined): Promise<void>;
   /** Ends a loaded session without waiting for other pods, as when a login replaces it. Returns whether it was still there. */
   retire(id: string): Promise<boolean>;
+  /** The data of each wanted session that this pod has. It reads all sessions under the prefix, of any application. */
+  find(isWanted: (data: Data) => unknown): Promise<Data[]>;
+  /** Logs out each wanted session that any ready pod has, and returns their number. If it throws, repeat it. */
+  logOutAll(isWanted: (data: Data) => unknown): Promise<number>;
 }

@@ -1,25 +1,23 @@
-// Sessions whose logouts stick, for any framework. docs/internals/SESSIONS.md gives the reason for each step.
+// Sessions whose logouts stick, for any framework.
 //
-// A session is two keys, and exists while both do:
-//
-//     sessions/HASH      the marker, which is empty. Only the login writes it, so no later save can beat its deletion.
-//     sessions/HASH/d    the data, as JSON. Each save rewrites it, and so renews its ttl.
+// This file has the steps, and session-layout.mjs the keys. docs/internals/SESSIONS.md gives the reason for each step.
 
-import { createHash, createHmac, randomBytes, timingSafeEqual } from "node:crypto";
+import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import { Client, HAS_TOMBSTONE, SidecarError, checked } from "./client.mjs";
+import { LONGEST_TTL_MS, Layout, hashOf, keysToDelete, ordinaryIn, sessionIn, visitorIn, visitorValue } from "./session-layout.mjs";
 
-export const DAY_MS = 86_400_000;
-const LONGEST_TTL_MS = 366 * DAY_MS;
 // Beside a dead pod, each login and save takes this long.
 export const WRITE_WAIT_MS = 1000;
 // Unchanged data is written again only once its expiry would move by this much, or by a tenth of its age.
 const RENEWAL_STEP_MS = 60_000;
+// A logout usually takes two deletions, and one more each time that another pod's write crosses it.
+const MAX_DELETIONS = 8;
+// The sidecar limits the length of a request that names several keys.
+const KEYS_PER_DELETION = 200;
 
 // In hexadecimal digits.
 const RANDOM_DIGITS = 32;
 const SIGNATURE_DIGITS = 8;
-// In characters of base64, for 132 bits.
-const HASH_LENGTH = 22;
 
 /** The session was logged out, or has expired, since it was loaded. */
 export class SessionEnded extends Error {
@@ -30,8 +28,7 @@ export class SessionEnded extends Error {
 /** Sessions whose ids somebody else makes and signs. A session is an object with an `id` and its `data`. */
 export class SessionKeys {
   #client;
-  #prefix;
-  #longest;
+  #layout;
   // For each session, what was loaded or saved last: its text, and its expiry on the monotonic clock.
   #stored = new WeakMap();
 
@@ -42,108 +39,201 @@ export class SessionKeys {
     }
 
     this.#client = client;
-    this.#prefix = prefix;
-    this.#longest = longest;
+    this.#layout = new Layout(prefix, longest);
   }
 
   /** Never pass an id that a client has had: that would undo its logout. */
-  async create(data, age, newId) {
+  async create(data, age, newId, isVisitor) {
     const session = { id: newId, data };
-    const text = JSON.stringify(data);
-    if (checkedAge(age) <= 0) return session;
+    const content = contentOf(data, age);
+    if (age <= 0) return session;
 
-    const [marker] = this.#keys(newId);
-    const life = this.#longest ?? Math.max(2 * age, DAY_MS);
-    await this.#client.put(marker, "", { ttl: Math.min(life, LONGEST_TTL_MS) }).catch(explainFullMap);
+    const keys = this.#layout.keysOf(hashOf(newId));
+    if (isVisitor) await this.#writeVisitor(keys, content);
+    else await this.#writeLogin(keys, content);
 
-    // A pod that confirms the data also has the marker, since that is an earlier write of this pod.
-    try {
-      await this.#writeData(newId, text, age);
-    } catch (error) {
-      if (error.status) await this.#client.delete(marker);
-      throw error;
-    }
-
-    this.#stored.set(session, { text, expiresAt: performance.now() + age });
+    this.#stored.set(session, storedNow(content));
     return session;
   }
 
   async load(id) {
-    const entry = await this.#dataEntry(id);
-    if (!entry) return null;
+    const keys = this.#layout.keysOf(hashOf(id));
+    let found = await this.#read(keys);
+    const visitor = visitorIn(found, keys);
+    if (visitor) {
+      // In a full map the visitor stays new.
+      await this.#makeOrdinary(keys, visitor).catch(bear(507));
+      found = await this.#read(keys);
+    }
 
-    const text = entry.text;
-    const session = { id, data: JSON.parse(text) };
-    this.#stored.set(session, { text, expiresAt: performance.now() + entry.ttl });
+    const content = sessionIn(found, keys);
+    if (!content) return null;
+
+    const session = { id, data: JSON.parse(content.text) };
+    this.#stored.set(session, storedNow(content));
     return session;
   }
 
   async save(session, age) {
-    if (checkedAge(age) <= 0) {
+    const content = contentOf(session.data, age);
+    if (age <= 0) {
       await this.retire(session.id);
       return;
     }
 
-    const wanted = { text: JSON.stringify(session.data), expiresAt: performance.now() + age };
-    const stored = this.#stored.get(session);
-    if (stored?.text !== wanted.text) {
-      await this.#writeData(session.id, wanted.text, age, "*").catch(bear(412));
-    } else if (Math.abs(wanted.expiresAt - stored.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) {
-      return;
+    const [before, wanted] = [this.#stored.get(session), storedNow(content)];
+    const isChanged = before?.text !== wanted.text;
+    if (!isChanged && Math.abs(wanted.expiresAt - before.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) return;
+
+    const keys = this.#layout.keysOf(hashOf(session.id));
+    if (isChanged) {
+      await this.#write(keys.data, content.text, content.age, "*").catch(bear(412));
     } else {
       // A mere renewal keeps what another request has saved.
-      const present = await this.#dataEntry(session.id);
-      if (present) await this.#writeData(session.id, present.text, age, present.etag).catch(bear(412));
+      const present = await this.#client.entry(keys.data);
+      if (present) await this.#write(keys.data, present.text, content.age, present.etag).catch(bear(412));
     }
 
-    // The write may have beaten the deletion of the data by a logout on another pod.
-    if (await this.#dataEntry(session.id)) {
-      this.#stored.set(session, wanted);
-      return;
+    const found = await this.#read(keys);
+    if (ordinaryIn(found, keys)) {
+      await this.#renewMarkerIfDue(keys, found.get(keys.marker), content.age);
+    } else if (!visitorIn(found, keys)) {
+      // The write may have beaten the deletion of the data by a logout on another pod.
+      await this.#client.delete(keys.data, { ifMatch: "*" }).catch(bear(412));
+      throw new SessionEnded();
+    } else if (isChanged) {
+      await this.#writeVisitor(keys, content, found.get(keys.visitor).etag).catch(bear(412));
     }
-    const [, dataKey] = this.#keys(session.id);
-    await this.#client.delete(dataKey, { ifMatch: "*" }).catch(bear(412));
-    throw new SessionEnded();
+    this.#stored.set(session, wanted);
   }
 
-  /** `isSigned` says that the id is one of ours, and so may cost room even if this pod does not know it. */
-  async logOut(id, { isSigned, wait }) {
-    const [marker, dataKey] = this.#keys(id);
-    if (!(await this.#client.entry(marker))) {
-      if (!isSigned) return;
-
+  /** `isSigned` says that the hash is that of an id of ours, and so may cost room even if this pod does not know it. */
+  async logOut(hash, { isSigned, wait }) {
+    const keys = this.#layout.keysOf(hash);
+    const found = await this.#client.entriesOf([keys.marker, keys.visitor]);
+    if (found.size > 0) {
+      await this.#deleteUntilGone(keysToDelete(found, keys), wait);
+    } else if (isSigned) {
       // A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
-      await this.#client.put(marker, "ended", { ttl: LONGEST_TTL_MS }).catch(bear(507));
+      await this.#client.put(keys.marker, "ended", { ttl: LONGEST_TTL_MS }).catch(bear(507));
+      await this.#deleteUntilGone(Object.values(keys), wait);
     }
-    await this.#client.deleteMany([marker, dataKey], { replicas: "ready", wait });
   }
 
   async retire(id) {
-    return (await this.#client.deleteMany(this.#keys(id))) > 0;
+    const keys = this.#layout.keysOf(hashOf(id));
+    const found = await this.#read(keys);
+    return (await this.#client.deleteMany(found.keys())) > 0 && sessionIn(found, keys) !== null;
+  }
+
+  /** A Map of the wanted sessions' data, by hash. */
+  async find(isWanted) {
+    return this.#wantedIn(await this.#client.entries(this.#layout.prefix), isWanted);
+  }
+
+  async logOutAll(isWanted) {
+    let count;
+    try {
+      await this.#catchUp("ready");
+    } finally {
+      // Beside a dead pod, the sessions still end on the pods that answer.
+      count = await this.#logOutKnown(isWanted);
+    }
+    return count;
   }
 
   wasLoggedOut(id) {
-    const [marker] = this.#keys(id);
-    return this.#client[HAS_TOMBSTONE](marker);
+    return this.#client[HAS_TOMBSTONE](this.#layout.keysOf(hashOf(id)).marker);
   }
 
-  async #dataEntry(id) {
-    const [marker, dataKey] = this.#keys(id);
-    const found = await this.#client.entriesOf([marker, dataKey]);
-    return found.get(marker)?.text === "" ? found.get(dataKey) : null;
+  async #logOutKnown(isWanted) {
+    const found = await this.#client.entries(this.#layout.prefix);
+    const wanted = await this.#wantedIn(found, isWanted);
+
+    const names = [...wanted.keys()].flatMap((hash) => keysToDelete(found, this.#layout.keysOf(hash)));
+    for (let start = 0; start < names.length; start += KEYS_PER_DELETION) {
+      await this.#deleteUntilGone(names.slice(start, start + KEYS_PER_DELETION));
+    }
+    return wanted.size;
+  }
+
+  async #wantedIn(found, isWanted) {
+    const wanted = new Map();
+    for (const [hash, content] of this.#layout.sessionsIn(found)) {
+      const data = JSON.parse(content.text);
+      // Without `await`, the promise of an async function would count as a yes for everybody.
+      if (await isWanted(data)) wanted.set(hash, data);
+    }
+    return wanted;
+  }
+
+  async #writeLogin(keys, content) {
+    await this.#client.put(keys.marker, "", { ttl: this.#layout.markerTtl(content.age) }).catch(explainFullMap);
+
+    // A pod that confirms the data also has the marker, since that is an earlier write of this pod.
+    try {
+      await this.#write(keys.data, content.text, content.age);
+    } catch (error) {
+      if (error.status) await this.#client.delete(keys.marker);
+      throw error;
+    }
+  }
+
+  #writeVisitor(keys, content, ifMatch) {
+    return this.#write(keys.visitor, visitorValue(content), this.#layout.visitorTtl(content.age), ifMatch);
+  }
+
+  /** Several requests may do this at once, on several pods, while another one saves or logs out. */
+  async #makeOrdinary(keys, visitor) {
+    // The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
+    const markerTtl = this.#layout.markerTtl(visitor.age);
+    await this.#client.put(keys.marker, "", { ttl: markerTtl });
+    await this.#client.put(keys.data, visitor.text, { ttl: visitor.age, ifAbsent: true }).catch(bear(412));
+
+    // This request must not save before all pods have the data, or one of them could copy the first data over that save.
+    await this.#write(keys.marker, "", markerTtl);
+
+    // The key is emptied and not deleted, so its absence means that the session has ended. The writes above have then undone that.
+    try {
+      await this.#client.put(keys.visitor, "", { ttl: this.#layout.visitorTtl(visitor.age), ifMatch: "*" });
+    } catch (error) {
+      if (error.status !== 412) throw error;
+      await this.#client.deleteMany([keys.marker, keys.data]);
+    }
+  }
+
+  async #renewMarkerIfDue(keys, marker, age) {
+    if (this.#layout.longest || (marker.ttl ?? 0) >= age) return;
+
+    // A logout that any pod knows of arrives first, and fails the precondition. After a failure, a later save tries again.
+    try {
+      await this.#catchUp("all", WRITE_WAIT_MS);
+      await this.#client.put(keys.marker, "", { ttl: this.#layout.markerTtl(age), ifMatch: marker.etag });
+    } catch (error) {
+      bear(412, 504, 507)(error);
+    }
+  }
+
+  /** A write on another pod can cross a deletion, and win. The next deletion fetches that write, and counts it. */
+  async #deleteUntilGone(names, wait) {
+    for (let attempt = 0; attempt < MAX_DELETIONS; attempt++) {
+      if ((await this.#client.deleteMany(names, { replicas: "ready", wait })) === 0) return;
+    }
+    throw new SidecarError(504, `the session was still being written after ${MAX_DELETIONS} deletions, so repeat the logout`);
+  }
+
+  /** Returns once this pod has all that the others had, and they all that it has. Only deleting an absent key waits for both. */
+  async #catchUp(replicas, wait) {
+    await this.#client.delete(this.#layout.absentKey, { replicas, wait });
+  }
+
+  #read(keys) {
+    return this.#client.entriesOf(Object.values(keys));
   }
 
   /** After a 504 the write is kept, and a pod that is out of reach is no reason to fail the request. */
-  async #writeData(id, text, age, ifMatch) {
-    const [, dataKey] = this.#keys(id);
-    const options = { ttl: Math.min(age, LONGEST_TTL_MS), ifMatch, replicas: "ready", wait: WRITE_WAIT_MS };
-    await this.#client.put(dataKey, text, options).catch(bear(504)).catch(explainFullMap);
-  }
-
-  /** With a hash, since the status page and the logs show keys. */
-  #keys(id) {
-    const marker = this.#prefix + createHash("sha256").update(id).digest("base64url").slice(0, HASH_LENGTH);
-    return [marker, `${marker}/d`];
+  async #write(key, value, ttl, ifMatch) {
+    await this.#client.put(key, value, { ttl, ifMatch, replicas: "ready", wait: WRITE_WAIT_MS }).catch(bear(504)).catch(explainFullMap);
   }
 }
 
@@ -158,8 +248,10 @@ export class Sessions {
     this.#keys = new SessionKeys(options);
   }
 
-  create(data, age) {
-    return this.#keys.create(data, age, signed(randomBytes(RANDOM_DIGITS / 2).toString("hex"), this.#secrets[0]));
+  async create(data, age, options) {
+    const { isVisitor } = checked(options, ["isVisitor"]);
+    const id = signed(randomBytes(RANDOM_DIGITS / 2).toString("hex"), this.#secrets[0]);
+    return this.#keys.create(data, age, id, isVisitor);
   }
 
   async load(id) {
@@ -171,11 +263,19 @@ export class Sessions {
   }
 
   async logOut(id) {
-    if (id && typeof id === "string") await this.#keys.logOut(id, { isSigned: this.#isSigned(id) });
+    if (id && typeof id === "string") await this.#keys.logOut(hashOf(id), { isSigned: this.#isSigned(id) });
   }
 
   retire(id) {
     return this.#keys.retire(id);
+  }
+
+  async find(isWanted) {
+    return [...(await this.#keys.find(isWanted)).values()];
+  }
+
+  logOutAll(isWanted) {
+    return this.#keys.logOutAll(isWanted);
   }
 
   #isSigned(id) {
@@ -190,15 +290,19 @@ function signed(randomPart, secret) {
   return randomPart + createHmac("sha256", secret).update(`session id ${randomPart}`).digest("hex").slice(0, SIGNATURE_DIGITS);
 }
 
-function checkedAge(age) {
+function contentOf(data, age) {
   if (!Number.isFinite(age)) throw new TypeError("the age of a session must be a number of milliseconds");
-  return age;
+  return { text: JSON.stringify(data), age: Math.min(age, LONGEST_TTL_MS) };
 }
 
-/** For `catch`: lets any error pass but a response with this status. */
-export function bear(status) {
+function storedNow({ text, age }) {
+  return { text, expiresAt: performance.now() + age };
+}
+
+/** For `catch`: lets any error pass but a response with one of these statuses. */
+export function bear(...statuses) {
   return (error) => {
-    if (error.status !== status) throw error;
+    if (!statuses.includes(error.status)) throw error;
   };
 }
 
