@@ -2,27 +2,32 @@
 //
 // express-session signs its cookies, so each id that reaches the store is one that a client has been given, or one that was just made.
 
-import { createRequire } from "node:module";
-import { dirname } from "node:path";
-import { fileURLToPath } from "node:url";
+import expressSession from "express-session";
 import { checked } from "./client.mjs";
-import { DAY_MS, SessionEnded, SessionKeys, WRITE_WAIT_MS, bear } from "./sessions.mjs";
+import { holdAnswer, holdInSocket } from "./held-answer.mjs";
+import { DAY_MS, hashOf } from "./session-layout.mjs";
+import { SessionEnded, SessionKeys, WRITE_WAIT_MS, bear } from "./sessions.mjs";
 
-// npm installs a folder as a link, and Node would look for express-session only beside the link's target.
-const require = createRequire(import.meta.url);
-const paths = [dirname(fileURLToPath(import.meta.url)), dirname(process.argv[1] ?? "."), "."];
-const { Store } = require(require.resolve("express-session", { paths }));
+// The map has only the hashes of ids. With this before it, a hash from `all` stands for its id in `destroy`.
+const LISTED = "listed:";
 
-export class SessionStore extends Store {
+const everySession = () => true;
+
+export class SessionStore extends expressSession.Store {
   #keys;
   #ageWithoutExpiry;
   #makeSession;
 
   // By the object in which a request has it: the session as `SessionKeys` has loaded or created it.
   #sessions = new WeakMap();
-  // Those objects that their request has created, and those that it has saved.
-  #created = new WeakSet();
+  // Those objects that their request has saved, and those that `regenerate` has made.
   #saved = new WeakSet();
+  #regenerated = new WeakSet();
+
+  // For each request, the calls that its answer waits for. Each resolves to nothing, or to an error that must replace the answer.
+  #calls = new WeakMap();
+  // Is set while express-session ends this response. With `unset: "destroy"`, it calls `destroy` only then.
+  #endingResponse = null;
 
   // For each id that a running request has made: whether it is stored, and the id of the request's cookie, which this pod lacks.
   #newIds = new Map();
@@ -47,7 +52,7 @@ export class SessionStore extends Store {
       this.#makeSession.call(this, request);
       this.#newIds.set(request.sessionID, { isStored: false, unknownId });
       this.#endedRequests.register(request, request.sessionID);
-      reportFailedLogouts(request);
+      this.#watch(request);
     };
   }
 
@@ -58,13 +63,17 @@ export class SessionStore extends Store {
   createSession(request, data) {
     const object = super.createSession(request, data);
     if (this.#sessions.has(data)) this.#sessions.set(object, this.#sessions.get(data));
-    reportFailedLogouts(request);
+    this.#watch(request);
     return object;
   }
 
   set(id, object, callback) {
     this.#saved.add(object);
-    respond(callback, this.#set(id, object));
+    const saving = this.#set(id, object);
+
+    // A save that has failed is tried again before the answer leaves.
+    this.#calls.get(object.req)?.push(saving.then(ignore, ignore));
+    respond(callback, saving);
   }
 
   touch(id, object, callback) {
@@ -72,11 +81,77 @@ export class SessionStore extends Store {
   }
 
   destroy(id, callback) {
-    respond(callback, this.#logOut(id));
+    const logout = id?.startsWith(LISTED) ? this.#keys.logOut(id.slice(LISTED.length), { isSigned: true }) : this.#logOut(id);
+    respond(callback, this.#endingResponse ? holdInSocket(this.#endingResponse, logout) : logout);
   }
 
   regenerate(request, callback) {
-    respond(callback, this.#regenerate(request));
+    const regenerating = this.#regenerate(request);
+    this.#calls.get(request)?.push(regenerating.catch((error) => error));
+    respond(callback, regenerating);
+  }
+
+  all(callback) {
+    const withIds = (found) => [...found].map(([hash, data]) => ({ ...data, id: LISTED + hash }));
+    respond(callback, this.#keys.find(everySession).then(withIds));
+  }
+
+  length(callback) {
+    respond(callback, this.#keys.find(everySession).then((found) => found.size));
+  }
+
+  clear(callback) {
+    respond(callback, this.logOutAll(everySession).then(ignore));
+  }
+
+  logOutAll(isWanted) {
+    return this.#keys.logOutAll(isWanted).catch(throwAsServerError);
+  }
+
+  /** Is called for each session object that a request gets. */
+  #watch(request) {
+    // Only Express has both, and without them there is no answer to hold, or no error handler.
+    if (!request.res || !request.next) return;
+
+    if (!this.#calls.has(request)) {
+      const calls = [];
+      this.#calls.set(request, calls);
+
+      const isBlank = () => this.#isUnstored(request.sessionID) && !hasData(request.session);
+      holdAnswer(request, {
+        needsStore: () => calls.length > 0 || !request.session || !isBlank(),
+        store: () => this.#finish(request).catch(throwAsServerError),
+        send: (end) => this.#send(request.res, end),
+      });
+      hideCookieWhile(request, isBlank);
+    }
+    noteDestroy(request.session, this.#calls.get(request));
+  }
+
+  /** Does what express-session would do after it has sent the head, so that its own call finds nothing left to write. */
+  async #finish(request) {
+    let isStored = false;
+    try {
+      const failure = (await Promise.all(this.#calls.get(request))).find(Boolean);
+      if (failure) throw failure;
+      isStored = !request.session || !request.sessionID || (await this.#set(request.session.id, request.session));
+    } finally {
+      // express-session saves nothing for a request without an id, and sets no cookie.
+      if (!isStored) request.sessionID = undefined;
+    }
+  }
+
+  #send(response, end) {
+    this.#endingResponse = response;
+    try {
+      end();
+    } finally {
+      this.#endingResponse = null;
+    }
+  }
+
+  #isUnstored(id) {
+    return this.#newIds.get(id)?.isStored === false;
   }
 
   async #get(id) {
@@ -91,36 +166,37 @@ export class SessionStore extends Store {
     return object;
   }
 
+  /** Returns false if the session was logged out. */
   async #set(id, object) {
-    const data = dataOf(object);
-    const known = this.#sessions.get(object);
-
-    // Until its cookie is sent, nobody can have logged a session out.
-    const isUnsent = object.req?.res?.headersSent === false;
-
-    if (this.#newIds.get(id)?.isStored === false) {
+    if (this.#isUnstored(id)) {
       // With `saveUninitialized`, each probe and each junk cookie would otherwise take room.
-      const hasData = Object.keys(data).some((name) => name !== "cookie");
-      if (hasData && (isUnsent || !(await this.#keys.wasLoggedOut(id)))) await this.#create(id, object);
-      return;
+      return !hasData(object) || this.#create(id, object);
     }
 
-    // A remember-me after the login's first save counts for the longest life.
-    const hasOtherAge = known?.data.cookie?.originalMaxAge !== data.cookie?.originalMaxAge;
-    if (this.#created.has(object) && isUnsent && hasOtherAge) return this.#create(id, object);
-
-    const isThere = await this.#save(known?.id === id ? Object.assign(known, { data }) : { id, data }, object);
+    const data = dataOf(object);
+    const known = this.#sessions.get(object);
+    if (await this.#save(known?.id === id ? Object.assign(known, { data }) : { id, data }, object)) return true;
 
     // A request that has outlived its session saves nothing. For other callers, `set` is documented to insert.
-    if (!isThere && !known && !object.req && !(await this.#keys.wasLoggedOut(id))) await this.#create(id, object);
+    return !known && !object.req && this.#create(id, object);
   }
 
+  /** Returns false if the id was logged out. */
   async #create(id, object) {
-    // This comes first, since the cookie may return for a logout while the login still waits for other pods.
-    if (this.#newIds.has(id)) this.#newIds.get(id).isStored = true;
+    if (await this.#keys.wasLoggedOut(id)) return false;
 
-    this.#sessions.set(object, await this.#keys.create(dataOf(object), this.#ageOf(object), id));
-    this.#created.add(object);
+    // This comes first, since the cookie may return for a logout while the login still waits for other pods.
+    const newId = this.#newIds.get(id) ?? {};
+    newId.isStored = true;
+
+    const isVisitor = ["GET", "HEAD"].includes(object.req?.method) && !this.#regenerated.has(object);
+    try {
+      this.#sessions.set(object, await this.#keys.create(dataOf(object), this.#ageOf(object), id, isVisitor));
+    } catch (error) {
+      newId.isStored = false;
+      throw error;
+    }
+    return true;
   }
 
   /** Returns whether the session is still there. */
@@ -145,8 +221,8 @@ export class SessionStore extends Store {
 
   async #logOut(id, wait) {
     const { isStored = true, unknownId } = this.#newIds.get(id) ?? {};
-    if (unknownId) await this.#keys.logOut(unknownId, { isSigned: true, wait });
-    if (isStored) await this.#keys.logOut(id, { isSigned: true, wait });
+    if (unknownId) await this.#keys.logOut(hashOf(unknownId), { isSigned: true, wait });
+    if (isStored) await this.#keys.logOut(hashOf(id), { isSigned: true, wait });
   }
 
   /** After a failure, the inherited method replaces the cookie all the same, and a repeated logout would do nothing. */
@@ -160,6 +236,7 @@ export class SessionStore extends Store {
     if (this.#saved.has(request.session)) await this.#logOut(id);
     else await this.#logOut(id, WRITE_WAIT_MS).catch(bear(504));
     this.generate(request);
+    this.#regenerated.add(request.session);
   }
 
   #ageOf({ cookie }) {
@@ -168,15 +245,37 @@ export class SessionStore extends Store {
   }
 }
 
-/** The usual `destroy(() => …)` cannot take an error, and would say goodbye after a failure. So Express's error handler gets it. */
-function reportFailedLogouts(request) {
-  const { destroy } = request.session;
+/** The store's `destroy` is not told the request, and the application may neither wait for it nor look at its error. */
+function noteDestroy(session, calls) {
+  const { destroy } = session;
 
-  function destroyOrReport(callback) {
-    const isDeaf = callback?.length === 0 && request.next;
-    return destroy.call(this, isDeaf ? (error) => (error ? request.next(error) : callback()) : callback);
+  function destroyAndNote(callback) {
+    const outcome = new Promise((resolve) => destroy.call(this, resolve));
+    calls.push(outcome);
+    outcome.then((error) => process.nextTick(callback ?? warn, error));
+    return this;
   }
-  Object.defineProperty(request.session, "destroy", { value: destroyOrReport, configurable: true, writable: true });
+  Object.defineProperty(session, "destroy", { value: destroyAndNote, configurable: true, writable: true });
+}
+
+/** With `saveUninitialized`, a cookie that opens nothing would replace a good one. None is set for a request without an id. */
+function hideCookieWhile(request, isHidden) {
+  const { res: response } = request;
+  const { writeHead } = response;
+
+  response.writeHead = (...parts) => {
+    const id = request.sessionID;
+    if (isHidden()) request.sessionID = undefined;
+    try {
+      return writeHead.apply(response, parts);
+    } finally {
+      request.sessionID = id;
+    }
+  };
+}
+
+function hasData(object) {
+  return Object.keys(dataOf(object ?? {})).some((name) => name !== "cookie");
 }
 
 /** Leaves out what differs from one request to the next: the cookie's expiry, and the millisecond that its age loses at times. */
@@ -190,8 +289,15 @@ function dataOf(object) {
 /** The callback runs outside the promise, so that what it throws is not taken for the store's failure. */
 function respond(callback, promise) {
   const callBack = (...results) => process.nextTick(callback ?? warn, ...results);
-  promise.then((result) => callBack(null, result), callBack);
+  promise.catch(throwAsServerError).then((result) => callBack(null, result), callBack);
 }
+
+/** Express gives a page the status of its error, and the sidecar's 401 would look like a logout. */
+function throwAsServerError(error) {
+  throw error.status && error.status < 500 ? new Error(error.message, { cause: error }) : error;
+}
+
+function ignore() {}
 
 function warn(error) {
   if (error) process.emitWarning(error);
