@@ -5,7 +5,6 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -15,35 +14,32 @@ import (
 )
 
 const (
-	day        = 24 * time.Hour
-	longestTTL = 366 * day
 	// Beside a dead pod, each login and save takes this long.
 	writeWait = time.Second
 	// Unchanged data is written again only once its expiry would move by this much, or by a tenth of its age.
 	renewalStep = time.Minute
+	// A logout usually takes two deletions, and one more each time that another pod's write crosses it.
+	maxDeletions = 8
+	// The sidecar limits the length of a request that names several keys.
+	keysPerDeletion = 200
 
 	// In hexadecimal digits.
 	randomDigits    = 32
 	signatureDigits = 8
-	// In characters of base64, for 132 bits.
-	hashLength = 22
 )
 
 // ErrSessionEnded says that a session was logged out, or has expired, since it was loaded.
 var ErrSessionEnded = errors.New("the session was logged out, or has expired")
 
-// Sessions keeps sessions whose logouts stick, for any framework. docs/internals/SESSIONS.md gives the reason for each step.
+// Sessions keeps sessions whose logouts stick, for any framework.
 //
-// A session is two keys, and exists while both do:
-//
-//	sessions/HASH      the marker, which is empty. Only the login writes it, so no later save can beat its deletion.
-//	sessions/HASH/d    the data, as JSON. Each save rewrites it, and so renews its TTL.
+// This file has the steps, and session_layout.go the keys. docs/internals/SESSIONS.md gives the reason for each step.
 //
 // A session's age is how long it lasts without a save. Change the fields only before the first call.
 type Sessions struct {
 	Client *Client
 	Prefix string
-	// Longest is how long a session lasts with any number of saves. Zero stands for twice its first age, and at least a day.
+	// Longest is how long a session lasts with any number of saves. Zero stands for no such limit.
 	Longest time.Duration
 
 	secrets *[][]byte // Behind a pointer, so that printing does not show them.
@@ -72,111 +68,281 @@ func NewSessions(secret []byte, formerSecrets ...[]byte) *Sessions {
 
 // Create logs in.
 func (s *Sessions) Create(ctx context.Context, data json.RawMessage, age time.Duration) (*Session, error) {
+	return s.create(ctx, data, age, false)
+}
+
+// CreateVisitor is for somebody who is not logged in, and may be a crawler. That session ends unless it is loaded within 30 minutes.
+func (s *Sessions) CreateVisitor(ctx context.Context, data json.RawMessage, age time.Duration) (*Session, error) {
+	return s.create(ctx, data, age, true)
+}
+
+func (s *Sessions) create(ctx context.Context, data json.RawMessage, age time.Duration, isVisitor bool) (*Session, error) {
 	if err := s.check(age); err != nil {
 		return nil, err
 	}
 	random := make([]byte, randomDigits/2)
-	if _, err := rand.Read(random); err != nil {
-		return nil, err
-	}
-	session := &Session{ID: signed(hex.EncodeToString(random), (*s.secrets)[0]), Data: data}
-
-	life := s.Longest
-	if life == 0 {
-		life = 2 * atMost(age, longestTTL)
-		if life < day {
-			life = day
-		}
-	}
-	marker, _ := s.keys(session.ID)
-	if _, err := s.Client.Put(ctx, marker, "", &Options{TTL: atMost(life, longestTTL)}); err != nil {
-		return nil, explainFullMap(err)
-	}
-
-	// A pod that confirms the data also has the marker, since that is an earlier write of this pod.
-	if err := s.writeData(ctx, session.ID, string(data), age, ""); err != nil {
-		if StatusOf(err) != 0 {
-			_, _ = s.Client.Delete(ctx, marker, nil) // It would only take room.
-		}
+	_, err := rand.Read(random)
+	if err != nil {
 		return nil, err
 	}
 
-	session.stored, session.expiresAt = string(data), time.Now().Add(age)
-	return session, nil
+	id := signed(hex.EncodeToString(random), (*s.secrets)[0])
+	keys, wanted := s.keysOfID(id), content{string(data), atMost(age, longestTTL)}
+	if isVisitor {
+		err = s.writeVisitor(ctx, keys, wanted, "")
+	} else {
+		err = s.writeLogin(ctx, keys, wanted)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return storedNow(id, wanted), nil
 }
 
-// Load returns nil if the id is unknown, logged out or expired.
+// Load returns nil if the id is unknown, logged out or expired. A new visitor's session becomes an ordinary one.
 func (s *Sessions) Load(ctx context.Context, id string) (*Session, error) {
 	if !s.isSigned(id) {
 		return nil, nil
 	}
 
-	data, err := s.dataEntry(ctx, id)
-	if data == nil {
+	keys := s.keysOfID(id)
+	found, err := s.Client.GetMany(ctx, keys.all())
+	if visitor := visitorIn(found, keys); visitor != nil {
+		// In a full map the visitor stays new.
+		if err := bear(s.makeOrdinary(keys, *visitor), http.StatusInsufficientStorage); err != nil {
+			return nil, err
+		}
+		found, err = s.Client.GetMany(ctx, keys.all())
+	}
+
+	loaded := sessionIn(found, keys)
+	if loaded == nil {
 		return nil, err
 	}
-	return &Session{ID: id, Data: json.RawMessage(data.Value), stored: data.Value, expiresAt: time.Now().Add(data.TTL)}, nil
+	return storedNow(id, *loaded), nil
 }
 
-// Save writes the session's data, and renews its age. It fails with ErrSessionEnded if the session is gone.
+// Save writes the session's data if it has changed, and renews its age. It fails with ErrSessionEnded if the session is gone.
 func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration) error {
 	if err := s.check(age); err != nil {
 		return err
 	}
 
+	wanted := content{string(session.Data), atMost(age, longestTTL)}
+	isChanged := session.stored != wanted.text
+	if !isChanged && (wanted.age-time.Until(session.expiresAt)).Abs() < atMost(age/10, renewalStep) {
+		return nil
+	}
+
+	keys := s.keysOfID(session.ID)
 	var err error
+	if isChanged {
+		err = s.write(ctx, keys.data, wanted.text, wanted.age, "*")
+	} else {
+		err = s.renewData(ctx, keys, wanted.age)
+	}
+	if bear(err, http.StatusPreconditionFailed) != nil {
+		return err
+	}
+
+	found, err := s.Client.GetMany(ctx, keys.all())
 	switch {
-	case session.stored != string(session.Data):
-		err = s.writeData(ctx, session.ID, string(session.Data), age, "*")
-	case (age - time.Until(session.expiresAt)).Abs() < atMost(age/10, renewalStep):
-		return nil
-	default:
-		err = s.renew(ctx, session.ID, age)
-	}
-	if bear(http.StatusPreconditionFailed, err) != nil {
+	case err != nil:
 		return err
+	case ordinaryIn(found, keys) != nil:
+		err = s.renewMarkerIfDue(ctx, keys, found[keys.marker], wanted.age)
+	case visitorIn(found, keys) == nil:
+		// The write may have beaten the deletion of the data by a logout on another pod.
+		if _, err := s.Client.Delete(ctx, keys.data, &Options{IfMatch: "*"}); bear(err, http.StatusPreconditionFailed) != nil {
+			return err
+		}
+		return ErrSessionEnded
+	case isChanged:
+		err = bear(s.writeVisitor(ctx, keys, wanted, found[keys.visitor].ETag), http.StatusPreconditionFailed)
 	}
 
-	// The write may have beaten the deletion of the data by a logout on another pod.
-	present, err := s.dataEntry(ctx, session.ID)
-	if err != nil {
-		return err
+	if err == nil {
+		*session = *storedNow(session.ID, wanted)
 	}
-	if present != nil {
-		session.stored, session.expiresAt = string(session.Data), time.Now().Add(age)
-		return nil
-	}
-
-	_, dataKey := s.keys(session.ID)
-	if _, err := s.Client.Delete(ctx, dataKey, &Options{IfMatch: "*"}); bear(http.StatusPreconditionFailed, err) != nil {
-		return err
-	}
-	return ErrSessionEnded
+	return err
 }
 
 // LogOut returns once no ready pod accepts the id, also if this pod does not know it. If it fails, keep the cookie, and repeat it.
 func (s *Sessions) LogOut(ctx context.Context, id string) error {
-	marker, dataKey := s.keys(id)
-	_, isKnown, err := s.Client.Get(ctx, marker, nil)
-	if err != nil || (!isKnown && !s.isSigned(id)) {
+	keys := s.keysOfID(id)
+	found, err := s.Client.GetMany(ctx, []string{keys.marker, keys.visitor})
+	if len(found) > 0 {
+		return s.deleteUntilGone(ctx, keysToDelete(found, keys))
+	}
+	if err != nil || !s.isSigned(id) {
 		return err
 	}
 
 	// A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
-	if !isKnown {
-		if _, err := s.Client.Put(ctx, marker, "ended", &Options{TTL: longestTTL}); bear(http.StatusInsufficientStorage, err) != nil {
-			return err
-		}
+	if _, err := s.Client.Put(ctx, keys.marker, "ended", &Options{TTL: longestTTL}); bear(err, http.StatusInsufficientStorage) != nil {
+		return err
 	}
-	_, err = s.Client.DeleteMany(ctx, []string{marker, dataKey}, &Options{Replicas: "ready"})
-	return err
+	return s.deleteUntilGone(ctx, keys.all())
 }
 
 // Retire ends a loaded session without waiting for other pods, as when a login replaces it. It returns whether it was still there.
 func (s *Sessions) Retire(ctx context.Context, id string) (found bool, err error) {
-	marker, dataKey := s.keys(id)
-	count, err := s.Client.DeleteMany(ctx, []string{marker, dataKey}, nil)
-	return count > 0, err
+	keys := s.keysOfID(id)
+	entries, err := s.Client.GetMany(ctx, keys.all())
+	if err != nil {
+		return false, err
+	}
+
+	var present []string
+	for key := range entries {
+		present = append(present, key)
+	}
+	count, err := s.Client.DeleteMany(ctx, present, nil)
+	return count > 0 && sessionIn(entries, keys) != nil, err
+}
+
+// Find returns the data of each wanted session that this pod has. It reads all sessions under the prefix, of any application.
+func (s *Sessions) Find(ctx context.Context, isWanted func(data json.RawMessage) bool) ([]json.RawMessage, error) {
+	found, err := s.Client.Entries(ctx, s.Prefix)
+	if err != nil {
+		return nil, err
+	}
+
+	var wanted []json.RawMessage
+	for _, data := range s.wantedIn(found, isWanted) {
+		wanted = append(wanted, data)
+	}
+	return wanted, nil
+}
+
+// LogOutAll logs out each wanted session that any ready pod has, and returns their number. If it fails, repeat it.
+func (s *Sessions) LogOutAll(ctx context.Context, isWanted func(data json.RawMessage) bool) (count int, err error) {
+	catchUpErr := s.catchUp(ctx, "ready", 0)
+
+	// Beside a dead pod, the sessions still end on the pods that answer.
+	if count, err = s.logOutKnown(ctx, isWanted); err != nil {
+		return 0, err
+	}
+	return count, catchUpErr
+}
+
+func (s *Sessions) logOutKnown(ctx context.Context, isWanted func(data json.RawMessage) bool) (count int, err error) {
+	found, err := s.Client.Entries(ctx, s.Prefix)
+	if err != nil {
+		return 0, err
+	}
+	wanted := s.wantedIn(found, isWanted)
+
+	var names []string
+	for keys := range wanted {
+		names = append(names, keysToDelete(found, keys)...)
+	}
+	for ; len(names) > keysPerDeletion; names = names[keysPerDeletion:] {
+		if err := s.deleteUntilGone(ctx, names[:keysPerDeletion]); err != nil {
+			return 0, err
+		}
+	}
+	return len(wanted), s.deleteUntilGone(ctx, names)
+}
+
+func (s *Sessions) wantedIn(found map[string]Entry, isWanted func(data json.RawMessage) bool) map[sessionKeys]json.RawMessage {
+	wanted := map[sessionKeys]json.RawMessage{}
+	for keys, session := range s.sessionsIn(found) {
+		if data := json.RawMessage(session.text); isWanted(data) {
+			wanted[keys] = data
+		}
+	}
+	return wanted
+}
+
+func (s *Sessions) writeLogin(ctx context.Context, keys sessionKeys, login content) error {
+	if _, err := s.Client.Put(ctx, keys.marker, "", &Options{TTL: s.markerTTL(login.age)}); err != nil {
+		return explainFullMap(err)
+	}
+
+	// A pod that confirms the data also has the marker, since that is an earlier write of this pod.
+	err := s.write(ctx, keys.data, login.text, login.age, "")
+	if StatusOf(err) != 0 {
+		_, _ = s.Client.Delete(ctx, keys.marker, nil) // It would only take room.
+	}
+	return err
+}
+
+func (s *Sessions) writeVisitor(ctx context.Context, keys sessionKeys, visitor content, ifMatch string) error {
+	return s.write(ctx, keys.visitor, visitorValue(visitor), s.visitorTTL(visitor.age), ifMatch)
+}
+
+// makeOrdinary may run in several requests at once, on several pods, while another one saves or logs out.
+func (s *Sessions) makeOrdinary(keys sessionKeys, visitor content) error {
+	// The caller cannot cancel this, since only the last step finds out whether the first ones have undone a logout.
+	ctx := context.Background()
+
+	// The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
+	markerTTL := s.markerTTL(visitor.age)
+	if _, err := s.Client.Put(ctx, keys.marker, "", &Options{TTL: markerTTL}); err != nil {
+		return err
+	}
+	_, err := s.Client.Put(ctx, keys.data, visitor.text, &Options{TTL: visitor.age, IfAbsent: true})
+	if bear(err, http.StatusPreconditionFailed) != nil {
+		return err
+	}
+
+	// This request must not save before all pods have the data, or one of them could copy the first data over that save.
+	if err := s.write(ctx, keys.marker, "", markerTTL, ""); err != nil {
+		return err
+	}
+
+	// The key is emptied and not deleted, so its absence means that the session has ended. The writes above have then undone that.
+	_, err = s.Client.Put(ctx, keys.visitor, "", &Options{TTL: s.visitorTTL(visitor.age), IfMatch: "*"})
+	if StatusOf(err) == http.StatusPreconditionFailed {
+		_, err = s.Client.DeleteMany(ctx, []string{keys.marker, keys.data}, nil)
+	}
+	return err
+}
+
+// renewData keeps what another request has saved.
+func (s *Sessions) renewData(ctx context.Context, keys sessionKeys, age time.Duration) error {
+	present, isPresent, err := s.Client.Get(ctx, keys.data, nil)
+	if !isPresent {
+		return err
+	}
+	return s.write(ctx, keys.data, present.Value, age, present.ETag)
+}
+
+func (s *Sessions) renewMarkerIfDue(ctx context.Context, keys sessionKeys, marker Entry, age time.Duration) error {
+	if s.Longest != 0 || marker.TTL >= age {
+		return nil
+	}
+
+	// A logout that any pod knows of arrives first, and fails the precondition. After a failure, a later save tries again.
+	err := s.catchUp(ctx, "all", writeWait)
+	if err == nil {
+		_, err = s.Client.Put(ctx, keys.marker, "", &Options{TTL: s.markerTTL(age), IfMatch: marker.ETag})
+	}
+	return bear(err, http.StatusPreconditionFailed, http.StatusGatewayTimeout, http.StatusInsufficientStorage)
+}
+
+// deleteUntilGone repeats, since a write on another pod can cross a deletion, and win. The next deletion fetches that write, and counts it.
+func (s *Sessions) deleteUntilGone(ctx context.Context, names []string) error {
+	for attempt := 0; attempt < maxDeletions; attempt++ {
+		if count, err := s.Client.DeleteMany(ctx, names, &Options{Replicas: "ready"}); err != nil || count == 0 {
+			return err
+		}
+	}
+	reason := fmt.Sprintf("the session was still being written after %d deletions, so repeat the logout", maxDeletions)
+	return &Error{Status: http.StatusGatewayTimeout, Reason: reason}
+}
+
+// catchUp returns once this pod has all that the others had, and they all that it has. Only deleting an absent key waits for both.
+func (s *Sessions) catchUp(ctx context.Context, replicas string, wait time.Duration) error {
+	_, err := s.Client.Delete(ctx, s.absentKey(), &Options{Replicas: replicas, Wait: wait})
+	return err
+}
+
+// write bears a 504: the write is kept, and a pod that is out of reach is no reason to fail the request.
+func (s *Sessions) write(ctx context.Context, key, value string, ttl time.Duration, ifMatch string) error {
+	_, err := s.Client.Put(ctx, key, value, &Options{TTL: ttl, IfMatch: ifMatch, Replicas: "ready", Wait: writeWait})
+	return explainFullMap(bear(err, http.StatusGatewayTimeout))
 }
 
 // check finds a number that was meant as seconds, which Go takes for nanoseconds.
@@ -188,42 +354,6 @@ func (s *Sessions) check(age time.Duration) error {
 		return fmt.Errorf("the Longest of the sessions is %v, and must be between a second and 366 days", s.Longest)
 	}
 	return nil
-}
-
-// dataEntry returns nil unless the session exists.
-func (s *Sessions) dataEntry(ctx context.Context, id string) (*Entry, error) {
-	markerKey, dataKey := s.keys(id)
-	found, err := s.Client.GetMany(ctx, []string{markerKey, dataKey})
-	marker, hasMarkerKey := found[markerKey]
-	data, hasData := found[dataKey]
-	if hasMarker := hasMarkerKey && marker.Value == ""; !hasMarker || !hasData {
-		return nil, err
-	}
-	return &data, nil
-}
-
-// renew keeps what another request has saved.
-func (s *Sessions) renew(ctx context.Context, id string, age time.Duration) error {
-	present, err := s.dataEntry(ctx, id)
-	if present == nil {
-		return err
-	}
-	return s.writeData(ctx, id, present.Value, age, present.ETag)
-}
-
-// writeData bears a 504: the write is kept, and a pod that is out of reach is no reason to fail the request.
-func (s *Sessions) writeData(ctx context.Context, id, text string, age time.Duration, ifMatch string) error {
-	_, dataKey := s.keys(id)
-	options := &Options{TTL: atMost(age, longestTTL), IfMatch: ifMatch, Replicas: "ready", Wait: writeWait}
-	_, err := s.Client.Put(ctx, dataKey, text, options)
-	return explainFullMap(bear(http.StatusGatewayTimeout, err))
-}
-
-// keys uses a hash, since the status page and the logs show keys.
-func (s *Sessions) keys(id string) (marker, data string) {
-	digest := sha256.Sum256([]byte(id))
-	marker = s.Prefix + base64.URLEncoding.EncodeToString(digest[:])[:hashLength]
-	return marker, marker + "/d"
 }
 
 func (s *Sessions) isSigned(id string) bool {
@@ -241,17 +371,16 @@ func signed(randomPart string, secret []byte) string {
 	return randomPart + hex.EncodeToString(mac.Sum(nil))[:signatureDigits]
 }
 
-func atMost(d, limit time.Duration) time.Duration {
-	if d > limit {
-		return limit
-	}
-	return d
+func storedNow(id string, stored content) *Session {
+	return &Session{ID: id, Data: json.RawMessage(stored.text), stored: stored.text, expiresAt: time.Now().Add(stored.age)}
 }
 
-// bear returns any error but a response with this status.
-func bear(status int, err error) error {
-	if StatusOf(err) == status {
-		return nil
+// bear returns any error but a response with one of these statuses.
+func bear(err error, statuses ...int) error {
+	for _, status := range statuses {
+		if StatusOf(err) == status {
+			return nil
+		}
 	}
 	return err
 }

@@ -1,12 +1,13 @@
 // Package gorilla has a Store for github.com/gorilla/sessions whose logouts stick.
 //
-// To log out, set the session's Options.MaxAge to -1, and save it. To give a login a new id, set its ID to "", and save it.
+// To log out, set the session's Options.MaxAge to -1, and save it. To log in, call MarkLogin, set the values, and save it.
 package gorilla
 
 import (
+	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
-	"reflect"
 	"time"
 
 	"github.com/gorilla/sessions"
@@ -17,11 +18,14 @@ import (
 // In seconds, as in the stores that come with gorilla/sessions.
 const defaultMaxAge = 30 * 24 * 3600
 
-var errNotLoaded = errors.New(`the session has an ID but was not loaded: check the error of Get, and set the ID only to ""`)
+var errNotLoaded = errors.New(`the session has an ID but was not loaded: check the error of Get, and leave the ID to MarkLogin`)
+
+// The store does not use the request's context, which ends when the browser leaves. A logout must go on even then.
+var uncancelled = context.Background()
 
 // Store implements sessions.Store. Change its fields only before the first request.
 type Store struct {
-	// Options are the defaults for each session's cookie.
+	// Options are the defaults for each session's cookie. Over plain HTTP, set Secure to false.
 	Options *sessions.Options
 	// Age is how long an idle session lasts if its cookie has no MaxAge, since a server cannot see the browser close.
 	Age time.Duration
@@ -32,9 +36,39 @@ type Store struct {
 // NewStore signs ids with the first secret, and accepts those of the others too.
 func NewStore(secret []byte, formerSecrets ...[]byte) *Store {
 	return &Store{
-		Options:  &sessions.Options{Path: "/", MaxAge: defaultMaxAge, HttpOnly: true, SameSite: http.SameSiteLaxMode},
+		Options:  &sessions.Options{Path: "/", MaxAge: defaultMaxAge, Secure: true, HttpOnly: true, SameSite: http.SameSiteLaxMode},
 		Age:      24 * time.Hour,
 		Sessions: sidecar.NewSessions(secret, formerSecrets...),
+	}
+}
+
+// MarkLogin says that the next Save is a login. That gives the session a new id, and never takes it for a crawler's.
+func MarkLogin(session *sessions.Session) {
+	session.ID, session.IsNew = "", false
+}
+
+// Find returns the values of each wanted session that this pod has. It reads all sessions under the prefix, of any application.
+func (s *Store) Find(isWanted func(values map[any]any) bool) ([]map[any]any, error) {
+	found, err := s.Sessions.Find(uncancelled, byValues(isWanted))
+
+	var wanted []map[any]any
+	for _, text := range found {
+		data, _ := decode(text) // byValues has decoded it before.
+		wanted = append(wanted, data.values)
+	}
+	return wanted, err
+}
+
+// LogOutAll logs out each wanted session that any ready pod has, and returns their number. If it fails, repeat it.
+func (s *Store) LogOutAll(isWanted func(values map[any]any) bool) (count int, err error) {
+	return s.Sessions.LogOutAll(uncancelled, byValues(isWanted))
+}
+
+// byValues skips data that cannot be decoded, which logs nobody in.
+func byValues(isWanted func(values map[any]any) bool) func(json.RawMessage) bool {
+	return func(text json.RawMessage) bool {
+		data, err := decode(text)
+		return err == nil && isWanted(data.values)
 	}
 }
 
@@ -50,7 +84,7 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	session.Options, session.IsNew = &options, true
 
 	id := cookieID(r, name)
-	loaded, err := s.Sessions.Load(r.Context(), id)
+	loaded, err := s.Sessions.Load(uncancelled, id)
 	if err != nil {
 		session.ID = id // This keeps Save from replacing the cookie.
 		return session, err
@@ -69,11 +103,12 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	if data.maxAge != nil {
 		session.Options.MaxAge = *data.maxAge
 	}
+	noteLoaded(r, session, loaded)
 	return session, nil
 }
 
-// Save stores the session or logs it out, and only then sets its cookie. A new session is stored once it has values. Save fails with
-// sidecar.ErrSessionEnded if another request has logged the session out.
+// Save stores the session or logs it out, and only then sets its cookie. A new session is stored once it has values, and
+// has no ID until then. Save fails with sidecar.ErrSessionEnded if another request has logged the session out.
 func (s *Store) Save(r *http.Request, w http.ResponseWriter, session *sessions.Session) error {
 	var err error
 	switch {
@@ -101,7 +136,7 @@ func (s *Store) logOut(r *http.Request, session *sessions.Session) error {
 		if id == "" {
 			continue
 		}
-		if err := s.Sessions.LogOut(r.Context(), id); err != nil {
+		if err := s.Sessions.LogOut(uncancelled, id); err != nil {
 			return err
 		}
 	}
@@ -116,36 +151,45 @@ func (s *Store) create(r *http.Request, session *sessions.Session) error {
 		return err
 	}
 	if !session.IsNew {
-		if _, err := s.Sessions.Retire(r.Context(), cookieID(r, session.Name())); err != nil {
+		if _, err := s.Sessions.Retire(uncancelled, cookieID(r, session.Name())); err != nil {
 			return err
 		}
 	}
 
-	created, err := s.Sessions.Create(r.Context(), data, s.ageOf(session))
+	create := s.Sessions.Create
+	if session.IsNew && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+		create = s.Sessions.CreateVisitor
+	}
+	created, err := create(uncancelled, data, s.ageOf(session))
 	if err == nil {
 		session.ID, session.IsNew = created.ID, false
 	}
 	return err
 }
 
-// save loads the session again, since a sessions.Session has no place for what was loaded.
 func (s *Store) save(r *http.Request, session *sessions.Session) error {
-	loaded, err := s.Sessions.Load(r.Context(), session.ID)
+	wanted := s.contentOf(session)
+	if !hasEverChanged(r, session, wanted) {
+		return s.renew(session)
+	}
+
+	data, err := encode(wanted)
 	if err != nil {
 		return err
 	}
-	if loaded == nil {
+	return s.Sessions.Save(uncancelled, &sidecar.Session{ID: session.ID, Data: data}, s.ageOf(session))
+}
+
+// renew keeps what another request has saved.
+func (s *Store) renew(session *sessions.Session) error {
+	present, err := s.Sessions.Load(uncancelled, session.ID)
+	if err != nil {
+		return err
+	}
+	if present == nil {
 		return sidecar.ErrSessionEnded
 	}
-
-	// gob writes a map in a random order, so the bytes would not show that nothing has changed.
-	wanted := s.contentOf(session)
-	if stored, err := decode(loaded.Data); err != nil || !reflect.DeepEqual(stored, wanted) {
-		if loaded.Data, err = encode(wanted); err != nil {
-			return err
-		}
-	}
-	return s.Sessions.Save(r.Context(), loaded, s.ageOf(session))
+	return s.Sessions.Save(uncancelled, present, s.ageOf(session))
 }
 
 func (s *Store) contentOf(session *sessions.Session) content {
