@@ -20,7 +20,7 @@ cp -r --parents clients/go tests/sessions/{shops/gorilla,logins} "$project"
 check $? "go vet"
 
 mypy --strict --no-error-summary --cache-dir="$scratch/mypy" --python-executable target/tools/python-frameworks/bin/python \
-    clients/python/gossip_sidecar bench/django_requests.py
+    clients/python/gossip_sidecar bench/django_requests.py tests/sessions/logins/typed.py
 check $? "mypy"
 
 verdict lint-clients

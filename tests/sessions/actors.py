@@ -2,19 +2,26 @@
 
 import contextlib
 import http.cookies
+import itertools
 import json
 import socket
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
+from harness import HANG_LIMIT_SECS
 from harness.report import assert_same
 from harness.sidecar import new_ip, request
 from harness.stage import Stage
 from harness.wait import until
+from tap import Tap
 
 PEER_PORT = 46747
 SHOP_PORT = 8000
+
+HOUR = 3600
+DAY = 24 * HOUR
 
 # Without a delay, gossip is faster than the next request, and hides a write that does not wait.
 DELAY_S = 0.01
@@ -26,6 +33,8 @@ class Network:
     def __init__(self, stage):
         self.stage = stage
         self.is_cut = False
+        self.is_flowing = threading.Event()
+        self.is_flowing.set()
         self.sockets = []
 
     def relay(self, ip, target_ip):
@@ -51,6 +60,7 @@ class Network:
         with contextlib.suppress(OSError):
             while data := source.recv(65536):
                 time.sleep(DELAY_S)
+                self.is_flowing.wait()
                 if not self.is_cut:
                     target.sendall(data)
             target.shutdown(socket.SHUT_WR)
@@ -69,26 +79,39 @@ class Network:
         self.close_connections()
         self.is_cut = False
 
+    @contextlib.contextmanager
+    def paused(self):
+        """Unlike a cut, this loses nothing."""
+        self.is_flowing.clear()
+        try:
+            yield
+        finally:
+            self.is_flowing.set()
+
 
 class Shop:
     """An application beside its sidecar. Each page answers with the cart, or with 500 and the error.
 
     /about                  does not use the session
-    /visit                  puts a hat into the cart
+    /visit?cart=…&twice     puts that, or a hat, into the cart; with `twice`, it has saved another cart before, except in Flask
+    /cart?gate=KEY          changes nothing; between loading and saving the session, it waits for that key
     /login?remember=SECS    logs in under a new id, and keeps the cart
     /logout?farewell&token  logs out in the framework's usual way; Flask then leaves a message, and Express first stores a token
     /me                     401 unless the user is logged in
-    /save?cart=…&gate=KEY   the same; between loading and saving the session, it waits for that key
+    /save?cart=…&gate=KEY   the same, and changes the cart after the gate
+    /count?cart=…           answers with the number of sessions that have this cart
+    /logout-all?cart=…      logs those out, and answers with their number
 
     Its variables are SECRETS, the first of which signs; AGE, which also makes each request renew the session; and LONGEST.
     """
 
-    def __init__(self, stage, sidecar, **variables):
+    def __init__(self, stage, sidecar, tap=None, **variables):
         self.sidecar = sidecar
+        self.tap = tap
         self.ip = new_ip()
 
         store = stage.store
-        variables = store.variables | {"IP": self.ip, "GOSSIP_SIDECAR_URL": sidecar.url, "SECRETS": "first-secret"} | variables
+        variables = store.variables | {"IP": self.ip, "GOSSIP_SIDECAR_URL": (tap or sidecar).url, "SECRETS": "first-secret"} | variables
         log = stage.folder / f"{self.ip}.log"
         with log.open("w") as file:
             process = stage.spawn(store.command, env=variables, stdout=file, stderr=subprocess.STDOUT)
@@ -100,6 +123,19 @@ class Shop:
         response = Browser(cookie).get(self, "/me")
         assert response.status in (200, 401), response
         return response.status == 200
+
+    def cart_of(self, cookie):
+        return Browser(cookie).do(self, "/cart")
+
+    def keys_of_login(self):
+        """The marker and the data of the only session."""
+        marker, data = sorted(key for key in self.entries() if "/new/" not in key)
+        return marker, data
+
+    def ttls_of_login(self):
+        """In seconds."""
+        entries = self.entries()
+        return [entries[key]["ttlMs"] / 1000 for key in self.keys_of_login()]
 
     def entries(self):
         """Those of the sessions, by key."""
@@ -113,15 +149,16 @@ class Browser:
     def __init__(self, cookie=None):
         self.cookie = cookie
 
-    def get(self, shop, target):
-        response = request((shop.ip, SHOP_PORT), "GET", target, headers={"Cookie": f"sid={self.cookie}"} if self.cookie else {})
+    def get(self, shop, target, method="GET", timeout=HANG_LIMIT_SECS):
+        headers = {"Cookie": f"sid={self.cookie}"} if self.cookie else {}
+        response = request((shop.ip, SHOP_PORT), method, target, headers=headers, timeout=timeout)
         for line in response.headers.get_all("Set-Cookie", []):
             self.cookie = http.cookies.SimpleCookie(line.partition(";")[0])["sid"].value or None
         return response
 
-    def do(self, shop, target):
+    def do(self, shop, target, method="GET"):
         """A request that must succeed. Returns the cart."""
-        response = self.get(shop, target)
+        response = self.get(shop, target, method)
         assert response.status == 200, (target, response)
         return response.body.decode().strip()
 
@@ -133,6 +170,17 @@ def log_in(shop, query=""):
     return browser
 
 
+def visit(shop):
+    """A new visitor with a hat."""
+    browser = Browser()
+    browser.do(shop, "/visit")
+    return browser
+
+
+def log_out_at_last(browser, shop, query=""):
+    until("the logout succeeds", lambda: browser.get(shop, f"/logout?{query}").status == 200)
+
+
 class ShopStage(Stage):
     """One run of a case, with one store."""
 
@@ -142,26 +190,63 @@ class ShopStage(Stage):
         self.network = Network(self)
         self.callback(self.network.close_connections)
         self.pods = []
+        self.pool = ThreadPoolExecutor()
 
     def one_shop(self, settings=None, **variables):
         [sidecar] = self.sidecars(1, **settings or {})
         return Shop(self, sidecar, **variables)
 
     def two_shops(self, ready_count=2, **settings):
+        return [Shop(self, sidecar) for sidecar in self.two_pods(ready_count, settings, settings)]
+
+    def two_tapped_shops(self):
+        return [Shop(self, sidecar, Tap(self, sidecar)) for sidecar in self.two_pods(2, {}, {})]
+
+    def small_and_large_shop(self):
+        return [Shop(self, sidecar) for sidecar in self.two_pods(2, {"MAX_STORE_BYTES": "16KiB"}, {})]
+
+    def overfill_small_pod(self):
+        """It then refuses what the large one writes, although that one still confirms its writes."""
+        small, large = self.pods
+        for number in range(200):
+            large.put(f"junk/{number}", "")
+        until("the small pod cannot fetch", lambda: small.status("DELETE", "/map/probe?replicas=ready&wait=1s") == 504)
+
+    def two_pods(self, ready_count, *settings_of_each):
         """DNS lists so many as ready, the first one first."""
         ips = [new_ip(), new_ip()]
         names = {"SERVICE_DNS_NAME": ",".join(ips), "READY_DNS_NAME": ",".join(ips[:ready_count]), "DNS_CACHE_TIME": "1s"}
-        for ip in ips:
+        for ip, settings in zip(ips, settings_of_each, strict=True):
             hidden_ip = new_ip()
             self.network.relay(ip, hidden_ip)
             self.pods.append(self.sidecar(ip, PEER_BIND=hidden_ip, MY_POD_IP=ip, **names, **settings))
 
         self.converge()
-        return [Shop(self, sidecar) for sidecar in self.pods]
+        return self.pods
+
+    def begin(self, browser, shop, target):
+        """Returns the future response, once the request waits in the shop's sidecar or has ended."""
+        response = self.pool.submit(browser.get, shop, target)
+        until(f"{target} waits", lambda: response.done() or shop.sidecar.stat("blockedRequests"))
+        return response
 
     def converge(self):
         for pod in self.pods:
             until("the pods are in touch", lambda pod=pod: pod.status("PUT", "/map/touch?replicas=1&wait=5s") in (201, 204), pod.log)
+
+
+def fill(sidecar):
+    """Until the map has no room for the smallest key."""
+    numbers = itertools.count()
+    for size in [1000, 0]:
+        while sidecar.status("PUT", f"/map/junk/{next(numbers)}?ttl=1h", b"x" * size) == 201:
+            pass
+
+
+def write_large_values(sidecar):
+    """An exchange may confirm a write while it postpones these, and whatever else their pod has."""
+    for number in range(4):
+        sidecar.put(f"large/{number}", b"x" * 300_000)
 
 
 def assert_refused(cookies, *shops):

@@ -5,6 +5,7 @@ Usage: tests/sessions/django_suite.py BINARY    Needs the Python of `.ci/install
 DJANGO_TESTS names the folder tests/ of another Django. The last line is the verdict: "django-suite: N passed, N failed".
 """
 
+import asyncio
 import os
 import pickle
 import sys
@@ -25,6 +26,8 @@ settings.configure(
     INSTALLED_APPS=["django.contrib.auth", "django.contrib.contenttypes", "django.contrib.sessions", "sessions_tests"],
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
     USE_TZ=False,
+    ROOT_URLCONF=__name__,
+    MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
 )
 django.setup()
 
@@ -33,8 +36,11 @@ from django.contrib.sessions.backends.base import CreateError
 from django.contrib.sessions.exceptions import SessionInterrupted
 from django.core import management
 from django.core.exceptions import ImproperlyConfigured
+from django.core.handlers.asgi import ASGIHandler
+from django.http import HttpResponse
 from django.test import Client as Browser
 from django.test import SimpleTestCase, TestCase, override_settings
+from django.urls import path
 from gossip_sidecar import Client, SidecarError
 from gossip_sidecar.django import SessionStore
 from sessions_tests.tests import SessionTestsMixin
@@ -54,6 +60,20 @@ def saved(data):
     session.update(data)
     session.save()
     return session
+
+
+async def visit(request):
+    await request.session.aset("method", request.method)
+    return HttpResponse()
+
+
+urlpatterns = [path("", visit)]
+
+
+async def ask_over_asgi(method):
+    received = asyncio.Queue()
+    received.put_nowait({"type": "http.request"})
+    await ASGIHandler()({"type": "http", "method": method, "path": "/"}, received.get, asyncio.Queue().put)
 
 
 class AdaptersTests(TestCase):
@@ -96,6 +116,30 @@ class AdaptersTests(TestCase):
 
         [data_key] = [name for name, entry in Client().entries("sessions/").items() if b"scarf" in entry.value]
         self.assertLessEqual(Client().entries_of([data_key])[data_key].ttl, 3600)
+
+    def test_a_held_session_writes_what_is_assigned(self):
+        held = saved({"room": "a"})
+        for assign in [lambda: held.__setitem__("room", "a"), lambda: held.update({"room": "a"})]:
+            page = SessionStore(held.session_key)
+            page["room"] = "b"
+            page.save()
+
+            held.modified = True
+            held.save()
+            self.assertEqual(SessionStore(held.session_key)["room"], "b")
+
+            assign()
+            held.save()
+            self.assertEqual(SessionStore(held.session_key)["room"], "a")
+
+    def test_under_asgi_only_a_get_begins_a_visitors_session(self):
+        async def ask_all():
+            await asyncio.gather(*map(ask_over_asgi, ["GET", "POST"] * 10))
+
+        with override_settings(GOSSIP_SIDECAR_SESSIONS={"prefix": "asgi/"}):
+            asyncio.run(ask_all())
+        sessions = [("/new/" in key, b"GET" in entry.value) for key, entry in Client().entries("asgi/").items() if entry.value]
+        self.assertEqual(sorted(sessions), [(False, False)] * 10 + [(True, True)] * 10)
 
     def test_a_new_key_carries_no_user_past_a_logout(self):
         session = saved({"_auth_user_id": "1"})

@@ -38,6 +38,16 @@ for (const late of [loaded, structuredClone(loaded)]) {
   assert.equal(await get("id"), null, "nothing brings a destroyed session back");
 }
 
+const [all, length, clear] = ["all", "length", "clear"].map((name) => promisify(store[name].bind(store)));
+for (const user of ["ann", "bob"]) await set(user, { cookie: {}, user });
+const listed = (await all()).find((it) => it.user === "ann");
+assert.equal(await get(listed.id), null, "a listed id opens nothing");
+await destroy(listed.id);
+assert.deepEqual([await get("ann"), await length()], [null, 1], "but ends its session");
+assert.equal(await store.logOutAll(async () => false), 0, "a promise is no yes");
+await clear();
+assert.deepEqual([await get("bob"), await length()], [null, 0]);
+
 await destroy("id");
 const away = new SessionStore({ client: new Client("/no/such/socket") });
 await assert.rejects(promisify(away.get.bind(away))("id"), /no answer from the sidecar/);

@@ -1,9 +1,9 @@
 """Installs each package outside the checkout, as clients/README.md says and from a release's files, and logs a user in against `dev`.
 
-The programs in logins/ take these arguments: `log-in`, which prints a cookie; `user COOKIE`; `log-out COOKIE`; and
-`save-late COOKIE MARKER`, which deletes the marker between loading and saving.
+The programs in logins/ take these arguments: `log-in`, which prints a cookie; `user COOKIE`; `log-out COOKIE`; `log-out-all`, which
+prints how many sessions it finds and ends; and `save-late COOKIE MARKER`, which deletes the marker between loading and saving.
 
-Usage: tests/sessions/packages.py BINARY    Needs `.ci/install python-frameworks git node npm tsc go gorilla`, and that Python.
+Usage: tests/sessions/packages.py BINARY    Needs `.ci/install python-frameworks git node npm tsc esbuild go gorilla`, and that Python.
 
 The last line is the verdict: "packages: N passed, N failed".
 """
@@ -15,7 +15,6 @@ import subprocess
 import sys
 import tarfile
 import zipfile
-from pathlib import Path
 
 from harness import ROOT
 from harness.commands import attempt, run
@@ -23,7 +22,7 @@ from harness.pages import block, inline_code
 from harness.report import check, run_tests, same, suite, tests_in
 from harness.sidecar import Endpoint
 from harness.stage import Stage
-from stores import HERE, NODE_PATH, prepare_go_module
+from stores import HERE, NODE_PATH, link_node_modules, prepare_go_module
 
 PAGE = "clients/README.md"
 
@@ -86,17 +85,27 @@ def install_node(workshop, name, command):
     workshop.shell(project, "tsc --strict --module nodenext --target es2022 logins.mts ambient.d.ts")
     workshop.programs[name] = ["node", project / "logins.mjs"]
 
-    # The store must find the project's express-session, wherever the package lies.
-    first, *_ = NODE_PATH.split(":")
-    (project / "node_modules/express-session").symlink_to(Path(first, "express-session"))
-    done = attempt("node", project / "express-contract.mjs", env=workshop.variables | {"NODE_PATH": NODE_PATH.removeprefix(first)})
+    link_node_modules(project, "express-session")
+    done = attempt("node", project / "express-contract.mjs", env=workshop.variables | {"NODE_PATH": NODE_PATH})
     check(done.returncode == 0, f"{name}: the store keeps the contract of express-session", done.stderr)
 
 
 def test_node_installs(workshop):
     install_node(workshop, "Node packed", block(PAGE, "npm pack"))
-    install_node(workshop, "Node from the folder", "npm install ../gossip-sidecar/clients/node")
+    install_node(workshop, "Node from the folder", inline_code(PAGE, "--install-links"))
     install_node(workshop, "Node from the release", f"npm install {workshop.released}/*.tgz")
+
+
+def test_node_is_compiled_as_commonjs_and_bundled(workshop):
+    project = workshop.folder / "Node-packed"
+    (project / "shop.ts").write_text('import { SessionStore } from "gossip-sidecar/express";\nnew SessionStore();\n')
+    done = attempt("tsc", "--noEmit", "--strict", "--target", "es2022", "--module", "commonjs", "shop.ts", "ambient.d.ts", cwd=project)
+    check(done.returncode == 0, 'TypeScript with "module": "commonjs" finds the store', done.stdout)
+
+    image = workshop.project("image")
+    workshop.shell(project, f"esbuild shop.ts --bundle --platform=node --outfile={image}/shop.cjs", NODE_PATH=NODE_PATH)
+    done = attempt(shutil.which("node"), "shop.cjs", cwd=image, env={})
+    check(done.returncode == 0, "a bundle starts without node_modules", done.stderr)
 
 
 def test_go_installs(workshop):
@@ -120,6 +129,13 @@ def test_all_share_their_sessions(workshop):
         same(f"{first} logs a user in", [workshop.call(name, "user", cookie) for name in [first, second]], ["ann"] * 2)
         workshop.call(second, "log-out", cookie)
         same(f"{second} logs that user out", workshop.call(first, "user", cookie), "nobody")
+
+
+def test_all_find_sessions_and_log_them_out(workshop):
+    for name in workshop.programs:
+        cookie = workshop.call("Go", "log-in")
+        counts = workshop.call(name, "log-out-all")
+        same(f"{name} finds a session and ends it", (counts, workshop.call("Go", "user", cookie)), ("1 1", "nobody"))
 
 
 def test_a_late_save_leaves_nothing_behind(workshop):
@@ -146,6 +162,7 @@ def test_the_released_files(workshop):
         same("and has the licence", [files.read(name) for name in files.namelist() if name.endswith("LICENSE")], [licence])
     with tarfile.open(packed) as files:
         same("so has Node's file", files.extractfile("package/LICENSE").read(), licence)
+    same("and Go's module", (ROOT / "clients/go/LICENSE").read_bytes(), licence)
 
     again = workshop.folder / "again"
     run(ROOT / ".ci/packages", again)

@@ -1,4 +1,4 @@
-"""Makes a shop for each session store, from a folder such as clients/."""
+"""Makes a shop for each session store, from a folder such as clients/ and one such as shops/."""
 
 import os
 import shutil
@@ -9,6 +9,7 @@ from pathlib import Path
 from harness.commands import run
 
 HERE = Path(__file__).resolve().parent
+SHOPS = HERE / "shops"
 
 # NODE_MODULES names a folder with express-session, express and passport from npm. Debian has only the last two.
 NODE_PATH = os.environ.get("NODE_MODULES") or f"{HERE}/stand-in:/usr/share/nodejs"
@@ -23,10 +24,13 @@ class Store:
     variables: dict
 
 
-def python_stores(clients, folder):
-    variables = {"PYTHONPATH": str(clients / "python"), "PYTHONDONTWRITEBYTECODE": "1", "DATABASE": str(folder / "users.db")}
-    django, flask = ([sys.executable, HERE / f"shops/{name}_shop.py"] for name in ["django", "flask"])
-    run(*django, "migrate", env=variables | {"SECRETS": "any"})
+def python_stores(clients, folder, shops=SHOPS):
+    # Making the database takes seconds, so all shops of a run share it.
+    database = folder.parent / "users.db"
+    variables = {"PYTHONPATH": str(clients / "python"), "PYTHONDONTWRITEBYTECODE": "1", "DATABASE": str(database)}
+    django, flask = ([sys.executable, shops / f"{name}_shop.py"] for name in ["django", "flask"])
+    if not database.exists():
+        run(*django, "migrate", env=variables | {"SECRETS": "any"})
 
     return [
         Store("Django", django, variables),
@@ -36,17 +40,24 @@ def python_stores(clients, folder):
     ]
 
 
-def node_stores(clients, folder):
-    (folder / "node_modules").mkdir()
-    (folder / "node_modules/gossip-sidecar").symlink_to(clients / "node")
-    shop = [shutil.which("node"), shutil.copy(HERE / "shops/express-shop.mjs", folder)]
+def link_node_modules(project, *names):
+    """`import` does not look into NODE_PATH."""
+    for name in names:
+        places = [Path(folder, name) for folder in NODE_PATH.split(":")]
+        (project / "node_modules" / name).symlink_to(next(it for it in places if it.exists()))
+
+
+def node_stores(clients, folder, shops=SHOPS):
+    shutil.copytree(clients / "node", folder / "node_modules/gossip-sidecar")
+    link_node_modules(folder, "express-session")
+    shop = [shutil.which("node"), shutil.copy(shops / "express-shop.mjs", folder)]
 
     variables = {"NODE_PATH": NODE_PATH}
     return [Store("Express", [*shop, "destroy"], variables), Store("Passport", [*shop, "passport"], variables)]
 
 
-def go_stores(clients, folder):
-    shutil.copy(HERE / "shops/gorilla/main.go", folder)
+def go_stores(clients, folder, shops=SHOPS):
+    shutil.copy(shops / "gorilla/main.go", folder)
     go = prepare_go_module(folder)
     go("mod", "edit", f"-replace=gossip-sidecar/clients/go={clients}/go")
     go("build", "-o", "shop", ".")

@@ -26,6 +26,13 @@ func main() {
 		fmt.Println(session.ID)
 	case command == "log-out":
 		must(sessions.LogOut(ctx, cookies[0]))
+	case command == "log-out-all":
+		isWanted := func(data json.RawMessage) bool { return string(data) == `{"user":"ann"}` }
+		found, err := sessions.Find(ctx, isWanted)
+		must(err)
+		count, err := sessions.LogOutAll(ctx, isWanted)
+		must(err)
+		fmt.Println(len(found), count)
 	case session == nil:
 		fmt.Println("nobody")
 	case command == "user":

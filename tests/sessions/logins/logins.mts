@@ -11,6 +11,9 @@ if (command === "log-in") {
   console.log((await sessions.create({ user: "ann" }, 3_600_000)).id);
 } else if (command === "log-out") {
   await sessions.logOut(cookies[0]);
+} else if (command === "log-out-all") {
+  const isWanted = (data: { user: string }) => data.user === "ann";
+  console.log(`${(await sessions.find(isWanted)).length} ${await sessions.logOutAll(isWanted)}`);
 } else if (!session) {
   console.log("nobody");
 } else if (command === "user") {
@@ -25,6 +28,8 @@ export async function onlyCompiled(sidecar: Client, store: SessionStore): Promis
   // @ts-expect-error The option is spelt ifAbsent.
   await sidecar.put("key", "value", { if_absent: true });
   await sidecar.putMany({ key: "value" }, { ttl: 1000, replicas: "ready" });
+  await store.logOutAll(() => false);
+  await sessions.create({ user: "" }, 1000, { isVisitor: true });
   store.destroy("id", () => sidecar.follow("flags/").status === Status.CURRENT);
   return (await sidecar.entriesOf(["key"])).get("key");
 }

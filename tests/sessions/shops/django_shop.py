@@ -9,6 +9,7 @@ from django.contrib import auth
 from django.core import management, wsgi
 from django.http import HttpResponse
 from django.urls import path
+from gossip_sidecar.django import SessionStore
 from serving import AGE, FORMER_SECRETS, LONGEST, SECRET, await_gate, serve
 
 settings.configure(
@@ -30,11 +31,24 @@ django.setup()
 auth.signals.user_logged_in.disconnect(dispatch_uid="update_last_login")
 
 
+def search(name, is_wanted):
+    return HttpResponse(len(SessionStore.find(is_wanted)) if name == "count" else SessionStore.log_out_all(is_wanted))
+
+
 def page(request, name):
     if name == "about":
         return HttpResponse()
+    if name in ("count", "logout-all"):
+        return search(name, lambda data: data.get("cart") == request.GET["cart"])
+
     if name == "visit":
-        request.session["cart"] = "hat"
+        if "twice" in request.GET:
+            request.session["cart"] = "first"
+            request.session.save()
+        request.session["cart"] = request.GET.get("cart", "hat")
+    elif name == "cart":
+        request.session.keys()  # Django loads a session only when it is used.
+        await_gate(request.GET)
     elif name == "login":
         auth.login(request, auth.get_user_model().objects.get())
         if "remember" in request.GET:

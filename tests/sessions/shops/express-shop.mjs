@@ -13,10 +13,11 @@ const usesPassport = process.argv[2] === "passport";
 const milliseconds = (seconds) => (seconds ? seconds * 1000 : undefined);
 const call = (object, method, ...values) => promisify(object[method]).call(object, ...values);
 
+const store = new SessionStore({ longest: milliseconds(process.env.LONGEST) });
 const app = express();
 app.use(
   session({
-    store: new SessionStore({ longest: milliseconds(process.env.LONGEST) }),
+    store,
     name: "sid",
     secret: process.env.SECRETS.split(" "),
     cookie: process.env.AGE ? { maxAge: milliseconds(process.env.AGE) } : {},
@@ -24,6 +25,7 @@ app.use(
     // One shop has the recommended options, and the other the defaults.
     resave: !usesPassport,
     saveUninitialized: !usesPassport,
+    unset: process.env.UNSET,
   }),
 );
 
@@ -39,7 +41,17 @@ async function logIn(request) {
   const { cart } = request.session;
   await call(request.session, "regenerate");
   Object.assign(request.session, { cart, user: "ann" });
-  await call(request.session, "save");
+}
+
+/** Like many applications, this one looks for no error. */
+async function logOut(request) {
+  if (process.env.UNSET) request.session = null;
+  else if (usesPassport) await new Promise((resolve) => request.logout(() => resolve()));
+  else request.session.destroy();
+}
+
+async function awaitGate({ gate }) {
+  if (gate) await new Client().get(gate, { wait: 60_000 });
 }
 
 /** Returns the status. */
@@ -47,7 +59,10 @@ async function act(request) {
   const { params, query } = request;
   if (params.name === "about") return 200;
   if (params.name === "visit") {
-    request.session.cart = "hat";
+    if ("twice" in query) await call(Object.assign(request.session, { cart: "first" }), "save");
+    request.session.cart = query.cart ?? "hat";
+  } else if (params.name === "cart") {
+    await awaitGate(query);
   } else if (params.name === "login") {
     await logIn(request);
     if (query.remember) request.session.cookie.maxAge = milliseconds(query.remember);
@@ -55,13 +70,11 @@ async function act(request) {
   } else if (params.name === "logout") {
     // As a middleware against forged requests would.
     if ("token" in query) request.session.token = "token";
-
-    // Like many applications, this one looks for no error of `destroy`.
-    await (usesPassport ? call(request, "logout") : new Promise((resolve) => request.session.destroy(() => resolve())));
+    await logOut(request);
   } else if (!(request.user ?? request.session.user)) {
     return 401;
   } else if (params.name === "save") {
-    if (query.gate) await new Client().get(query.gate, { wait: 60_000 });
+    await awaitGate(query);
     request.session.cart = query.cart;
   }
   return 200;
@@ -70,12 +83,21 @@ async function act(request) {
 app.get("/stream", async (request, response) => {
   request.session.user = "ann";
   response.write("logged in\n");
-  await new Client().get("gate", { wait: 60_000 });
+  await awaitGate({ gate: "gate" });
   response.end();
 });
-app.get("/:name", (request, response, next) => {
-  // express-session holds the last byte back until it has saved, so there must be one.
+app.get("/count", (request, response, next) => {
+  call(store, "all").then((all) => response.send(`${all.filter((it) => it.cart === request.query.cart).length}`), next);
+});
+app.get("/logout-all", (request, response, next) => {
+  store.logOutAll((data) => data.cart === request.query.cart).then((count) => response.send(`${count}`), next);
+});
+app.all("/:name", (request, response, next) => {
   act(request).then((status) => response.status(status).send(`${request.session?.cart ?? ""}\n`), next);
 });
-app.use((error, _request, response, next) => (response.headersSent ? next(error) : response.status(500).send(error.message)));
+app.use((error, _request, response, next) => {
+  // Express's own handler takes the error's status too.
+  if (response.headersSent) next(error);
+  else response.status(error.status >= 400 && error.status < 500 ? error.status : 500).send(error.message);
+});
 app.listen(8000, process.env.IP);

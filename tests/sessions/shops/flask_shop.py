@@ -11,7 +11,7 @@ from serving import AGE, FORMER_SECRETS, LONGEST, SECRET, await_gate, serve
 
 app = Flask(__name__)
 app.config.update(SECRET_KEY=SECRET, SECRET_KEY_FALLBACKS=FORMER_SECRETS, SESSION_COOKIE_NAME="sid")
-app.session_interface = SessionInterface(longest=LONGEST)
+app.session_interface = SessionInterface(longest=LONGEST, user_keys=None if STYLE == "flask-login" else ["logged_in"])
 if AGE:
     app.permanent_session_lifetime = AGE
     app.before_request(lambda: setattr(session, "permanent", True))
@@ -47,12 +47,22 @@ def is_logged_in():
     return flask_login.current_user.is_authenticated if STYLE == "flask-login" else "logged_in" in session
 
 
-@app.get("/<name>")
+def search(name, is_wanted):
+    store = app.session_interface
+    return str(len(store.find(is_wanted)) if name == "count" else store.log_out_all(is_wanted))
+
+
+@app.route("/<name>", methods=["GET", "POST"])
 def page(name):
     if name == "about":
         return ""
+    if name in ("count", "logout-all"):
+        return search(name, lambda data: data.get("cart") == request.args["cart"])
+
     if name == "visit":
-        session["cart"] = "hat"
+        session["cart"] = request.args.get("cart", "hat")
+    elif name == "cart":
+        await_gate(request.args)
     elif name == "login":
         log_in()
     elif name == "logout":

@@ -2,6 +2,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"log"
 	"net/http"
@@ -35,6 +36,16 @@ func main() {
 }
 
 func page(w http.ResponseWriter, r *http.Request) error {
+	if r.URL.Path == "/count" || r.URL.Path == "/logout-all" {
+		return search(w, r)
+	}
+	if r.FormValue("left") != "" {
+		// As when the browser has closed its connection.
+		ended, end := context.WithCancel(r.Context())
+		end()
+		r = r.WithContext(ended)
+	}
+
 	name := "sid"
 	if r.FormValue("as") != "" {
 		name = r.FormValue("as")
@@ -49,9 +60,22 @@ func page(w http.ResponseWriter, r *http.Request) error {
 	switch {
 	case r.URL.Path == "/about":
 	case r.URL.Path == "/visit":
+		if r.Form.Has("twice") {
+			session.Values["cart"] = "first"
+			if err := session.Save(r, w); err != nil {
+				return err
+			}
+		}
 		session.Values["cart"] = "hat"
+		if cart := r.FormValue("cart"); cart != "" {
+			session.Values["cart"] = cart
+		}
+	case r.URL.Path == "/cart":
+		if err := awaitGate(r); err != nil {
+			return err
+		}
 	case r.URL.Path == "/login":
-		session.ID = ""
+		gorilla.MarkLogin(session)
 		session.Values["user"] = int64(7)
 		for number := 0; number < 10; number++ {
 			session.Values[number] = true
@@ -65,10 +89,8 @@ func page(w http.ResponseWriter, r *http.Request) error {
 		w.WriteHeader(http.StatusUnauthorized)
 		return nil
 	case r.URL.Path == "/save":
-		if gate := r.FormValue("gate"); gate != "" {
-			if _, _, err := store.Sessions.Client.Get(r.Context(), gate, &sidecar.Options{Wait: time.Minute}); err != nil {
-				return err
-			}
+		if err := awaitGate(r); err != nil {
+			return err
 		}
 		session.Values["cart"] = r.FormValue("cart")
 	}
@@ -79,6 +101,31 @@ func page(w http.ResponseWriter, r *http.Request) error {
 	cart, _ := session.Values["cart"].(string)
 	fmt.Fprint(w, cart)
 	return nil
+}
+
+func search(w http.ResponseWriter, r *http.Request) (err error) {
+	isWanted := func(values map[any]any) bool { return values["cart"] == r.FormValue("cart") }
+
+	var count int
+	if r.URL.Path == "/count" {
+		var found []map[any]any
+		found, err = store.Find(isWanted)
+		count = len(found)
+	} else {
+		count, err = store.LogOutAll(isWanted)
+	}
+
+	if err == nil {
+		fmt.Fprint(w, count)
+	}
+	return err
+}
+
+func awaitGate(r *http.Request) (err error) {
+	if gate := r.FormValue("gate"); gate != "" {
+		_, _, err = store.Sessions.Client.Get(r.Context(), gate, &sidecar.Options{Wait: time.Minute})
+	}
+	return err
 }
 
 // number is 0 for an empty text.

@@ -67,32 +67,33 @@ function idOf(request, { name, secret }) {
   return [secret].flat().some((it) => sign(id, it) === value) ? id : undefined;
 }
 
-/** Sets the cookie, and holds the response back until the store is done. */
-function finishWithResponse(request, response, options, cookieId) {
-  const first = { id: request.sessionID, content: contentOf(request.session) };
-  const end = response.end.bind(response);
-  const write = response.write.bind(response);
-  const setCookie = () => response.setHeader("Set-Cookie", `${options.name}=${sign(request.sessionID, [options.secret].flat()[0])}`);
+/** Like the package, it sends the head before the store is done. `first` has the id and the content with which the request began. */
+function finishWithResponse(request, response, options, cookieId, first) {
+  const { end, writeHead } = response;
+  const { store } = options;
+  const isNew = () => request.sessionID !== cookieId;
+  const isModified = () => request.sessionID !== first.id || contentOf(request.session) !== first.content;
+  const wantsSave = () => isModified() || (isNew() ? options.saveUninitialized : options.resave);
 
-  response.write = (...values) => {
-    if (!response.headersSent) setCookie();
-    return write(...values);
+  response.writeHead = (...values) => {
+    if (request.session && request.sessionID && (isNew() ? wantsSave() : options.rolling)) {
+      response.setHeader("Set-Cookie", `${options.name}=${sign(request.sessionID, [options.secret].flat()[0])}`);
+    }
+    return writeHead.apply(response, values);
   };
 
   response.end = (...values) => {
     const { session, sessionID: id } = request;
-    if (!session || !id) return end(...values);
+    const needsStore = session ? !isNew() || wantsSave() : options.unset === "destroy";
+    if (!id || !needsStore) return end.apply(response, values);
 
-    const isModified = id !== first.id || contentOf(session) !== first.content;
-    const isNew = id !== cookieId;
-    const wantsSave = isModified || (isNew ? options.saveUninitialized : options.resave);
-    if (isNew && !wantsSave) return end(...values);
-
-    if ((isNew || options.rolling) && !response.headersSent) setCookie();
-    options.store[wantsSave ? "set" : "touch"](id, session, (error) => {
+    function finish(error) {
       if (error) console.error(error);
-      end(...values);
-    });
+      end.apply(response, values);
+    }
+    if (session) store[wantsSave() ? "set" : "touch"](id, session, finish);
+    else store.destroy(id, finish);
+    if (!response.headersSent) response.flushHeaders();
   };
 }
 
@@ -109,12 +110,15 @@ module.exports = function session(given) {
     const cookieId = idOf(request, options);
     Object.assign(request, { sessionStore: store, sessionID: cookieId });
 
+    const first = {};
+    finishWithResponse(request, response, options, cookieId, first);
+
     function begin(error, data) {
       if (error) return next(error);
 
       if (data) store.createSession(request, data);
       else store.generate(request);
-      finishWithResponse(request, response, options, cookieId);
+      Object.assign(first, { id: request.sessionID, content: contentOf(request.session) });
       next();
     }
 

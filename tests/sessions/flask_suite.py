@@ -1,0 +1,145 @@
+"""What only the store for Flask does: telling logins and logouts from what a request has done to its session.
+
+Usage: tests/sessions/flask_suite.py BINARY    Needs the Python of `.ci/install python-frameworks`.
+
+The last line is the verdict: "flask-suite: N passed, N failed".
+"""
+
+import os
+import sys
+
+import flask
+import flask_login
+from flask import session
+from harness import ROOT
+from harness.pages import inline_code
+from harness.report import check, run_tests, same, suite, tests_in
+from harness.stage import Stage
+
+sys.path.append(str(ROOT / "clients/python"))
+
+from gossip_sidecar import Client
+from gossip_sidecar.flask import SessionInterface
+
+
+class Ann(flask_login.UserMixin):
+    id = "ann"
+
+
+class Application:
+    """Each request runs the function that the test gives it."""
+
+    def __init__(self, **options):
+        self.app = flask.Flask(__name__)
+        self.app.config.update(SECRET_KEY="secret", TESTING=True)
+        self.app.session_interface = SessionInterface(**options)
+        self.app.add_url_rule("/", "page", lambda: repr(flask.request.environ["test.view"]()))
+
+    def with_strong_flask_login(self):
+        manager = flask_login.LoginManager(self.app)
+        manager.user_loader(lambda _: Ann())
+        manager.session_protection = "strong"
+        return self
+
+    def ask(self, cookie, view):
+        """Returns the cookie that the browser has afterwards, and what the view has returned, as text."""
+        headers = {"Cookie": f"session={cookie}"} if cookie else {}
+        response = self.app.test_client(use_cookies=False).get("/", headers=headers, environ_base={"test.view": view})
+
+        new = [it.split(";")[0].removeprefix("session=") for it in response.headers.getlist("Set-Cookie") if it.startswith("session=")]
+        return new[0] if new else cookie, response.text
+
+    def assign(self, cookie, **values):
+        return self.ask(cookie, lambda: session.update(values))[0]
+
+    def read(self, cookie, key):
+        return self.ask(cookie, lambda: session.get(key))[1]
+
+
+def error_of(function):
+    try:
+        function()
+    except TypeError as error:
+        return str(error)
+    return "there is no error"
+
+
+def test_no_key_is_guessed():
+    error = error_of(lambda: Application().read(None, "cart"))
+    check("user_keys" in error, "without Flask-Login or a key, the first request asks for the key", error)
+    check(Application(user_keys=[]).assign(None, cart="hat"), "an application without logins names none")
+
+    error = error_of(lambda: Application(user_keys=["user"]).assign(None, user={"sub": "ann"}))
+    check("user.sub" in error, "a login that sets a whole dict asks for its member", error)
+
+
+def test_a_member_of_a_dict():
+    shop = Application(user_keys=["user.sub"])
+    visitor = shop.assign(None, cart="hat")
+    ann = shop.assign(visitor, user={"sub": "ann", "token": 1})
+    same("a login ends the id from before it", (shop.read(visitor, "cart"), shop.read(ann, "cart")), ("None", "'hat'"))
+    same("a refreshed profile keeps the id", shop.assign(ann, user={"sub": "ann", "token": 2}), ann)
+
+    bob = shop.assign(ann, user={"sub": "bob"})
+    same("another user's login does not", shop.read(ann, "user"), "None")
+    shop.ask(bob, lambda: session.pop("user"))
+    same("removing the dict is a logout", shop.read(bob, "cart"), "None")
+
+
+def test_strong_protection():
+    shop = Application().with_strong_flask_login()
+
+    def page():
+        session.setdefault("token", "token")
+        return flask_login.current_user.is_authenticated
+
+    visitor, _ = shop.ask(None, page)
+    same("a visitor keeps the id", shop.ask(visitor, page), (visitor, "False"))
+
+    ann, _ = shop.ask(visitor, lambda: flask_login.login_user(Ann()))
+    same("a user stays logged in", shop.ask(ann, page), (ann, "True"))
+
+    same("a logout sticks", (shop.ask(ann, flask_login.logout_user)[0] != ann, shop.ask(ann, page)[1]), (True, "False"))
+
+
+def test_strong_protection_logs_nobody_out_where_the_session_is_missing():
+    shop = Application(prefix="missing/").with_strong_flask_login()
+    ann, _ = shop.ask(None, lambda: flask_login.login_user(Ann()))
+    Client().delete_prefix("missing/")
+
+    logouts = []
+    shop.app.session_interface._sessions.log_out = logouts.append
+    shop.ask(ann, lambda: (session.update(token="token"), flask_login.current_user.is_authenticated))
+    same("a page on a pod that lacks the session is no logout", logouts, [])
+    shop.ask(ann, flask_login.logout_user)
+    same("logout_user is one", logouts, [ann])
+
+
+def test_an_assignment_is_written():
+    shop = Application(user_keys=[])
+    cookie = shop.assign(None, room="a")
+
+    def overtaken():
+        with shop.app.app_context():
+            shop.assign(cookie, room="b")
+        session["room"] = "a"
+
+    shop.ask(cookie, overtaken)
+    same("the later of two assignments wins, also with the value that it has loaded", shop.read(cookie, "room"), "'a'")
+
+
+def test_a_logout_without_the_cookie_removes_none():
+    response = Application(user_keys=[]).app.test_client().get("/", environ_base={"test.view": lambda: session.clear()})
+    same("another site cannot remove the cookie", response.headers.get("Set-Cookie"), None)
+
+
+def test_the_manuals_line_for_unit_tests():
+    shop = Application(client=Client("/no/such/socket"), user_keys=["user_id"])
+    exec(inline_code("clients/README.md", "SecureCookieSessionInterface"), {"app": shop.app, "flask": flask})  # noqa: S102
+    same("unit tests need no sidecar", shop.read(shop.assign(None, user_id=7), "user_id"), "7")
+
+
+with suite("flask-suite"), Stage(sys.argv[1]) as stage:
+    [sidecar] = stage.sidecars(1)
+    os.environ["GOSSIP_SIDECAR_URL"] = sidecar.url
+    run_tests(tests_in(globals()))
