@@ -422,7 +422,7 @@ def check_stored_traces(folder):
 def released_clients():
     """Those of the commit that the binary names."""
     [commit] = re.findall(r"commit (\w+)", commands.run(BINARY, "--version"))
-    archive = subprocess.check_output(["git", "archive", commit, "clients"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, "clients", "tests/sessions/shops"], cwd=ROOT)
 
     source = Path(tempfile.mkdtemp(dir=FILES))
     subprocess.run(["tar", "--extract", "--directory", source], input=archive, check=True)

@@ -21,14 +21,15 @@ LOGGED_OUT = {"status": 401}
 
 
 def stores_in(clients):
-    """By name."""
-    return {store.name: store for make in MAKERS.values() for store in make(clients, Path(tempfile.mkdtemp(dir=FILES)))}
+    """By name, each in the shop of its own version."""
+    shops = clients.parent / "tests/sessions/shops"
+    return {store.name: store for make in MAKERS.values() for store in make(clients, Path(tempfile.mkdtemp(dir=FILES)), shops)}
 
 
 @contextlib.contextmanager
-def shop_beside(node, store):
+def shop_beside(node, store, **variables):
     with ShopStage(None, store) as stage:
-        yield Shop(stage, node)
+        yield Shop(stage, node, **variables)
 
 
 def log_in_with_cart(shop):
