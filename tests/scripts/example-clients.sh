@@ -8,8 +8,8 @@ source "$root/tests/scripts/lib/nodes.sh" clients "${1:?usage: tests/scripts/exa
 clients=$root/clients
 drivers=()
 
-# snippet LANGUAGE: prints the README's block.
-snippet() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/ { /^\`\`\`/d; p }" "$clients/README.md"; }
+# snippet LANGUAGE: prints the README's first block in that language.
+snippet() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/ { /^\`\`\`\$/q; /^\`\`\`/d; p }" "$clients/README.md"; }
 
 # check_snippet LANGUAGE COMMAND...
 check_snippet() {
