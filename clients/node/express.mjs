@@ -2,6 +2,7 @@
 //
 // express-session signs its cookies, so each id that reaches the store is one that a client has been given, or one that was just made.
 
+import { setImmediate } from "node:timers/promises";
 import expressSession from "express-session";
 import { checked } from "./client.mjs";
 import { holdAnswer, holdInSocket } from "./held-answer.mjs";
@@ -132,7 +133,7 @@ export class SessionStore extends expressSession.Store {
   async #finish(request) {
     let isStored = false;
     try {
-      const failure = (await Promise.all(this.#calls.get(request))).find(Boolean);
+      const failure = await firstFailureOf(this.#calls.get(request));
       if (failure) throw failure;
       isStored = !request.session || !request.sessionID || (await this.#set(request.session.id, request.session));
     } finally {
@@ -243,6 +244,17 @@ export class SessionStore extends expressSession.Store {
     if (typeof cookie?.originalMaxAge === "number") return cookie.originalMaxAge;
     return cookie?.expires ? new Date(cookie.expires) - Date.now() : this.#ageWithoutExpiry;
   }
+}
+
+/** The list can grow meanwhile: the callback of one call may make the next, as when Passport saves and then regenerates. */
+async function firstFailureOf(calls) {
+  let failure;
+  for (const call of calls) {
+    const error = await call;
+    failure ??= error;
+    await setImmediate();
+  }
+  return failure;
 }
 
 /** The store's `destroy` is not told the request, and the application may neither wait for it nor look at its error. */

@@ -9,6 +9,7 @@ from catalog import case
 from harness import HANG_LIMIT_SECS
 from harness.report import assert_same
 from harness.sidecar import request
+from harness.wait import until
 
 
 @case(stores="gorilla")
@@ -91,4 +92,18 @@ def a_logout_by_unset_waits_too_and_fails_without_an_answer(stage):
 
     stage.converge()
     Browser(cookie).do(here, "/logout")
+    assert_refused([cookie], there, here)
+
+
+@case(stores="Passport")
+def an_answer_waits_for_a_logout_that_the_application_does_not_await(stage):
+    here, there = stage.two_shops()
+    browser = log_in(here)
+    cookie = browser.cookie
+
+    with stage.network.cut():
+        response = browser.get(here, "/hasty-logout")
+        assert_same((response.status, b"504" in response.body, browser.cookie == cookie), (500, True, True))
+
+    until("the logout succeeds", lambda: browser.get(here, "/hasty-logout").status == 302)
     assert_refused([cookie], there, here)

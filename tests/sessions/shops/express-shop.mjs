@@ -86,6 +86,10 @@ app.get("/stream", async (request, response) => {
   await awaitGate({ gate: "gate" });
   response.end();
 });
+app.get("/hasty-logout", (request, response) => {
+  request.logout(() => {});
+  response.redirect("/");
+});
 app.get("/count", (request, response, next) => {
   call(store, "all").then((all) => response.send(`${all.filter((it) => it.cart === request.query.cart).length}`), next);
 });
