@@ -70,15 +70,15 @@ export function holdAnswer(request, { needsStore, store, send }) {
 
 /** Code that runs after the end of an answer must not change it, or begin a second one. Returns a function that undoes this. */
 function pretendSent(response) {
-  const { setHeader, statusCode } = response;
+  const { setHeader, writeHead, statusCode } = response;
   Object.defineProperty(response, "headersSent", { value: true, configurable: true });
-  response.setHeader = () => {
+  response.setHeader = response.writeHead = () => {
     throw new Error("Cannot set headers after they are sent to the client");
   };
 
   return () => {
     delete response.headersSent;
-    Object.assign(response, { setHeader, statusCode });
+    Object.assign(response, { setHeader, writeHead, statusCode });
   };
 }
 

@@ -107,3 +107,10 @@ def an_answer_waits_for_a_logout_that_the_application_does_not_await(stage):
 
     until("the logout succeeds", lambda: browser.get(here, "/hasty-logout").status == 302)
     assert_refused([cookie], there, here)
+
+
+@case(stores="Express")
+def a_second_answer_does_not_replace_a_held_one(stage):
+    shop = stage.one_shop()
+    assert_same(log_in(shop).get(shop, "/two-answers").status, 401)
+    until("the second answer is refused", lambda: shop.sidecar.status("GET", "/map/refusal") == 200)

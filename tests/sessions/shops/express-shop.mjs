@@ -90,6 +90,14 @@ app.get("/hasty-logout", (request, response) => {
   request.logout(() => {});
   response.redirect("/");
 });
+app.get("/two-answers", (request, response) => {
+  response.status(401).end();
+  try {
+    response.writeHead(200).end();
+  } catch (error) {
+    new Client().put("refusal", error.message);
+  }
+});
 app.get("/count", (request, response, next) => {
   call(store, "all").then((all) => response.send(`${all.filter((it) => it.cart === request.query.cart).length}`), next);
 });
