@@ -21,9 +21,10 @@ export class SessionStore extends expressSession.Store {
 
   // By the object in which a request has it: the session as `SessionKeys` has loaded or created it.
   #sessions = new WeakMap();
-  // Those objects that their request has saved, and those that `regenerate` has made.
+  // Those objects that their request has saved, and those that `regenerate` has made: for what may be a login, or after a sure logout.
   #saved = new WeakSet();
-  #regenerated = new WeakSet();
+  #logins = new WeakSet();
+  #farewells = new WeakSet();
 
   // For each request, the calls that its answer waits for. Each resolves to nothing, or to an error that must replace the answer.
   #calls = new WeakMap();
@@ -182,7 +183,7 @@ export class SessionStore extends expressSession.Store {
     return !known && !object.req && this.#create(id, object);
   }
 
-  /** Returns false if the id was logged out. */
+  /** Returns false if the id was logged out, or its data is dropped. */
   async #create(id, object) {
     if (await this.#keys.wasLoggedOut(id)) return false;
 
@@ -190,11 +191,13 @@ export class SessionStore extends expressSession.Store {
     const newId = this.#newIds.get(id) ?? {};
     newId.isStored = true;
 
-    const isVisitor = ["GET", "HEAD"].includes(object.req?.method) && !this.#regenerated.has(object);
+    const isVisitor = ["GET", "HEAD"].includes(object.req?.method) && !this.#logins.has(object);
     try {
       this.#sessions.set(object, await this.#keys.create(dataOf(object), this.#ageOf(object), id, isVisitor));
     } catch (error) {
       newId.isStored = false;
+      // The logout has succeeded, even if a full map has no room for its farewell message.
+      if (error.status === 507 && this.#farewells.has(object)) return false;
       throw error;
     }
     return true;
@@ -234,10 +237,14 @@ export class SessionStore extends expressSession.Store {
     request.sessionID = undefined;
 
     // Passport, like the manual of express-session, saves first in a logout, and not in a login. Only a login may go unconfirmed.
-    if (this.#saved.has(request.session)) await this.#logOut(id);
+    const isLogout = this.#saved.has(request.session);
+    // Others may also save before a login, which must never become a visitor. Passport sets the user to null only in a logout.
+    const isPassportsLogout = isLogout && request.logout && request.user === null;
+
+    if (isLogout) await this.#logOut(id);
     else await this.#logOut(id, WRITE_WAIT_MS).catch(bear(504));
     this.generate(request);
-    this.#regenerated.add(request.session);
+    (isPassportsLogout ? this.#farewells : this.#logins).add(request.session);
   }
 
   #ageOf({ cookie }) {

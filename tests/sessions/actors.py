@@ -95,8 +95,8 @@ class Shop:
     /about                  does not use the session
     /visit?cart=…&twice     puts that, or a hat, into the cart; with `twice`, it has saved another cart before, except in Flask
     /cart?gate=KEY          changes nothing; between loading and saving the session, it waits for that key
-    /login?remember=SECS    logs in under a new id, and keeps the cart
-    /logout?farewell&token  logs out in the framework's usual way; Flask then leaves a message, and Express first stores a token
+    /login?remember=SECS    logs in under a new id, and keeps the cart; with `saved`, Express first saves the session
+    /logout?farewell&token  logs out in the framework's usual way; Flask and Passport leave a message, and Express first stores a token
     /me                     401 unless the user is logged in
     /save?cart=…&gate=KEY   the same, and changes the cart after the gate
     /count?cart=…           answers with the number of sessions that have this cart

@@ -45,6 +45,21 @@ def a_post_or_a_login_begins_an_ordinary_session(stage):
     assert_same([is_visitors for is_visitors, _ in kinds_of_keys(shop)], [False] * 4)
 
 
+@case(stores="Flask|Passport")
+def a_crawled_logout_leaves_only_a_visitor(stage):
+    shop = stage.one_shop()
+    for query in ["farewell", "farewell&token"]:
+        Browser().do(shop, f"/logout?{query}")
+    assert_same(kinds_of_keys(shop), [(True, 1)] * 2)
+
+
+@case(stores="Express|Passport")
+def a_login_after_a_save_is_no_visitor(stage):
+    shop = stage.one_shop()
+    log_in(shop, "saved")
+    assert_same([is_visitors for is_visitors, _ in kinds_of_keys(shop)], [False] * 2)
+
+
 @case(stores=ONE_OF_EACH)
 def in_a_full_map_a_visitor_stays_new(stage):
     shop = stage.one_shop({"MAX_STORE_BYTES": "16KiB"})

@@ -64,6 +64,7 @@ async function act(request) {
   } else if (params.name === "cart") {
     await awaitGate(query);
   } else if (params.name === "login") {
+    if ("saved" in query) await call(request.session, "save");
     await logIn(request);
     if (query.remember) request.session.cookie.maxAge = milliseconds(query.remember);
     else if (!process.env.AGE) request.session.cookie.expires = false;
@@ -71,6 +72,7 @@ async function act(request) {
     // As a middleware against forged requests would.
     if ("token" in query) request.session.token = "token";
     await logOut(request);
+    if ("farewell" in query && request.session) request.session.message = "Goodbye";
   } else if (!(request.user ?? request.session.user)) {
     return 401;
   } else if (params.name === "save") {
