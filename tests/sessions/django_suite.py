@@ -132,6 +132,17 @@ class AdaptersTests(TestCase):
             held.save()
             self.assertEqual(SessionStore(held.session_key)["room"], "a")
 
+    def test_only_an_assignment_of_the_expiry_is_not_written(self):
+        for key, room in [("_session_expiry", "b"), ("_room", "a")]:
+            held = saved({"_room": "a", "_session_expiry": 3600})
+            page = SessionStore(held.session_key)
+            page["_room"] = "b"
+            page.save()
+
+            held[key] = held[key]
+            held.save()
+            self.assertEqual(SessionStore(held.session_key)["_room"], room)
+
     def test_under_asgi_only_a_get_begins_a_visitors_session(self):
         async def ask_all():
             await asyncio.gather(*map(ask_over_asgi, ["GET", "POST"] * 10))

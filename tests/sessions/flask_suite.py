@@ -5,6 +5,7 @@ Usage: tests/sessions/flask_suite.py BINARY    Needs the Python of `.ci/install 
 The last line is the verdict: "flask-suite: N passed, N failed".
 """
 
+import functools
 import os
 import sys
 
@@ -117,15 +118,16 @@ def test_strong_protection_logs_nobody_out_where_the_session_is_missing():
 
 def test_an_assignment_is_written():
     shop = Application(user_keys=[])
-    cookie = shop.assign(None, room="a")
+    cookie = shop.assign(None, room="a", _room="a")
 
-    def overtaken():
+    def overtaken(key):
         with shop.app.app_context():
-            shop.assign(cookie, room="b")
-        session["room"] = "a"
+            shop.assign(cookie, **{key: "b"})
+        session[key] = "a"
 
-    shop.ask(cookie, overtaken)
-    same("the later of two assignments wins, also with the value that it has loaded", shop.read(cookie, "room"), "'a'")
+    for key in ["room", "_room"]:
+        shop.ask(cookie, functools.partial(overtaken, key))
+        same(f"the later of two assignments to {key} wins, also with the value that it has loaded", shop.read(cookie, key), "'a'")
 
 
 def test_a_logout_without_the_cookie_removes_none():

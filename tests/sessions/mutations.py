@@ -75,7 +75,7 @@ MUTATIONS = [
         ("gorilla", GO, 's.catchUp(ctx, "ready", 0)', "error(nil)"),
     ]),
     Mutation("the check for changes", login_cases.a_request_that_changes_nothing_overwrites_nothing, "is not (b'hat', 'scarf')", [
-        ("Flask", PYTHON, 'not str(key).startswith("_")', "True"),
+        ("Flask", FLASK, " - _FRAMEWORKS_KEYS", ""),
         ("Express", NODE, "before?.text !== wanted.text", "true"),
         ("gorilla", GORILLA, "!hasEverChanged(r, session, wanted)", "false"),
     ]),

@@ -24,6 +24,8 @@ from django.utils.module_loading import import_string
 from .sessions import Session, SessionEnded, Sessions
 
 _USUAL_BACKEND = "django.contrib.auth.backends.ModelBackend"
+# Many applications call `set_expiry` in each request, and such a request must overwrite nothing.
+_FRAMEWORKS_KEYS = {"_session_expiry"}
 
 
 class _Serializer:
@@ -180,7 +182,7 @@ class SessionStore(SessionBase):
         if session is None:
             raise UpdateError
 
-        session.replace_data(data, self._assigned_keys)
+        session.replace_data(data, was_assigned=bool(self._assigned_keys - _FRAMEWORKS_KEYS))
         try:
             _sessions().save(session, self.get_expiry_age())
         except SessionEnded:

@@ -18,6 +18,8 @@ from .client import Client, SidecarError
 from .sessions import Session, SessionEnded, Sessions
 
 _FLASK_LOGINS_KEY = "_user_id"
+# Flask and Flask-Login may assign these in each request, and such a request must overwrite nothing.
+_FRAMEWORKS_KEYS = {"_permanent", _FLASK_LOGINS_KEY, "_fresh", "_id", "_remember", "_remember_seconds"}
 _NAME_THE_KEY = 'name what the login sets, as in SessionInterface(user_keys=["user_id"]), or ["user.sub"] for a member of a dict'
 
 
@@ -149,7 +151,7 @@ class SessionInterface(flask.sessions.SessionInterface):
     def _store(self, session: _Session, change: _Change, age: float) -> str | None:
         """Returns the id that the session has now, or None if it is empty."""
         if session.loaded and session.has_data() and change is _Change.DATA:
-            session.loaded.replace_data(dict(session), session.assigned_keys)
+            session.loaded.replace_data(dict(session), was_assigned=bool(session.assigned_keys - _FRAMEWORKS_KEYS))
             self._sessions.save(session.loaded, age)
             return session.loaded.id
 

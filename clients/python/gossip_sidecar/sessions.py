@@ -9,7 +9,7 @@ import hmac
 import json
 import secrets
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Union
@@ -67,13 +67,10 @@ class Session:
     data: Any
     _stored: _Stored | None = field(default=None, repr=False, compare=False)
 
-    def replace_data(self, data: Any, assigned_keys: Iterable[str]) -> None:
-        """After an assignment, the next save writes even unchanged data, since another request may have changed the stored one.
-
-        Keys that begin with an underscore do not count. Frameworks assign those in each request, as for the expiry.
-        """
+    def replace_data(self, data: Any, *, was_assigned: bool) -> None:
+        """After an assignment, the next save writes even unchanged data, since another request may have changed the stored one."""
         self.data = data
-        if any(not str(key).startswith("_") for key in assigned_keys):
+        if was_assigned:
             self._stored = None
 
 
