@@ -15,6 +15,7 @@ from pathlib import Path
 import django
 from django.conf import settings
 from harness import ROOT
+from harness.pages import block
 from harness.report import check, suite
 from harness.stage import Stage
 
@@ -27,10 +28,11 @@ settings.configure(
     DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}},
     USE_TZ=False,
     ROOT_URLCONF=__name__,
-    MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware"],
+    MIDDLEWARE=["django.contrib.sessions.middleware.SessionMiddleware", "django.contrib.auth.middleware.AuthenticationMiddleware"],
 )
 django.setup()
 
+from django.contrib.auth import update_session_auth_hash
 from django.contrib.auth.models import User
 from django.contrib.sessions.backends.base import CreateError
 from django.contrib.sessions.exceptions import SessionInterrupted
@@ -67,7 +69,16 @@ async def visit(request):
     return HttpResponse()
 
 
-urlpatterns = [path("", visit)]
+def change_password(request):
+    """Then it runs the test's lines."""
+    request.user.set_unusable_password()
+    request.user.save()
+    exec(request.POST["lines"], {"request": request, "update_session_auth_hash": update_session_auth_hash})  # noqa: S102
+    request.session["message"] = "done"
+    return HttpResponse()
+
+
+urlpatterns = [path("", visit), path("password", change_password), path("me", lambda request: HttpResponse(request.user.username))]
 
 
 async def ask_over_asgi(method):
@@ -90,6 +101,28 @@ class AdaptersTests(TestCase):
 
         browser.logout()
         self.assertFalse(SessionStore().exists(key))
+
+    def test_a_request_goes_on_after_logging_its_user_out_everywhere(self):
+        _, keep, log_out = block("clients/README.md", "# After a change of the password").strip().splitlines()
+        ann = User.objects.create_user("ann")
+
+        for lines, user in [([keep, log_out], b"ann"), ([log_out, keep], b""), ([log_out], b"")]:
+            ann.refresh_from_db()
+            here, there = Browser(), Browser()
+            for browser in [here, there]:
+                browser.force_login(ann)
+            keys = [here.session.session_key, there.session.session_key]
+
+            self.assertEqual(here.post("/password", {"lines": "\n".join(lines)}).status_code, 200)
+            self.assertEqual([SessionStore().exists(key) for key in keys], [False, False])
+            self.assertEqual((here.get("/me").content, here.session["message"]), (user, "done"))
+
+    def test_logging_others_out_keeps_the_requests_session(self):
+        session = saved({"cart": "hat"})
+        session["cart"] = "scarf"
+        session.log_out_all(lambda _: False)
+        session.save()
+        self.assertEqual(SessionStore(session.session_key)["cart"], "scarf")
 
     def test_no_value_is_a_pickle(self):
         with override_settings(SESSION_SERIALIZER="__main__.PickleSerializer"), self.assertRaises(ImproperlyConfigured):

@@ -100,10 +100,14 @@ class SessionStore(SessionBase):
         """See `Sessions.find`."""
         return _sessions().find(is_wanted)
 
-    @classmethod
-    def log_out_all(cls, is_wanted: Callable[[dict[str, Any]], object]) -> int:
-        """See `Sessions.log_out_all`."""
-        return _sessions().log_out_all(is_wanted)
+    def log_out_all(self, is_wanted: Callable[[dict[str, Any]], object]) -> int:
+        """See `Sessions.log_out_all`. If that ends this session too, it is empty afterwards, and new data gets a new key."""
+        try:
+            return _sessions().log_out_all(is_wanted)
+        finally:
+            if self._state is _State.USUAL and self.session_key and not self.exists(self.session_key):
+                self._session_key = self._last_stored = None
+                self._session_cache: dict[str, Any] = {}
 
     def __setitem__(self, key: str, value: Any) -> None:
         super().__setitem__(key, value)

@@ -32,7 +32,7 @@ auth.signals.user_logged_in.disconnect(dispatch_uid="update_last_login")
 
 
 def search(name, is_wanted):
-    return HttpResponse(len(SessionStore.find(is_wanted)) if name == "count" else SessionStore.log_out_all(is_wanted))
+    return HttpResponse(len(SessionStore.find(is_wanted)) if name == "count" else SessionStore().log_out_all(is_wanted))
 
 
 def page(request, name):
