@@ -116,6 +116,22 @@ def test_strong_protection_logs_nobody_out_where_the_session_is_missing():
     same("logout_user is one", logouts, [ann])
 
 
+def test_only_a_new_token_ends_a_remember_cookie():
+    shop, user = Application(prefix="remember/"), Ann()
+    flask_login.LoginManager(shop.app).user_loader(lambda token: user if token == user.id else None)
+    device = shop.app.test_client()
+    device.get("/", environ_base={"test.view": lambda: flask_login.login_user(user, remember=True)})
+
+    def log_out_everywhere():
+        """Returns the number of sessions, and whether the device is logged in afterwards."""
+        count = shop.app.session_interface.log_out_all(lambda data: data.get("_user_id") == "ann")
+        return count, device.get("/", environ_base={"test.view": lambda: flask_login.current_user.is_authenticated}).text
+
+    same("a remember cookie logs its device in again", log_out_everywhere(), (1, "True"))
+    user.id = "another token"
+    same("but not once the token is replaced", log_out_everywhere(), (1, "False"))
+
+
 def test_an_assignment_is_written():
     shop = Application(user_keys=[])
     cookie = shop.assign(None, room="a", _room="a")
