@@ -153,7 +153,8 @@ class Browser:
         headers = {"Cookie": f"sid={self.cookie}"} if self.cookie else {}
         response = request((shop.ip, SHOP_PORT), method, target, headers=headers, timeout=timeout)
         for line in response.headers.get_all("Set-Cookie", []):
-            self.cookie = http.cookies.SimpleCookie(line.partition(";")[0])["sid"].value or None
+            if line.startswith("sid="):
+                self.cookie = http.cookies.SimpleCookie(line.partition(";")[0])["sid"].value or None
         return response
 
     def do(self, shop, target, method="GET"):

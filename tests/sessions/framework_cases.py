@@ -56,6 +56,17 @@ def a_logout_goes_on_when_the_browser_has_left(stage):
 
 
 @case(stores="gorilla")
+def a_copy_of_a_request_that_changes_nothing_overwrites_nothing(stage):
+    shop = stage.one_shop()
+    for gate, query in [("first", "middleware"), ("second", "middleware&all")]:
+        browser = log_in(shop)
+        reader = stage.begin(Browser(browser.cookie), shop, f"/cart?gate={gate}&{query}")
+        browser.do(shop, "/save?cart=scarf")
+        shop.sidecar.put(gate, "open")
+        assert_same((reader.result().status, reader.result().body, browser.do(shop, "/me")), (200, b"", "scarf"))
+
+
+@case(stores="gorilla")
 def the_cookie_is_secure(stage):
     assert "Secure" in Browser().get(stage.one_shop(), "/login").headers["Set-Cookie"].split("; ")
 

@@ -3,7 +3,6 @@
 package gorilla
 
 import (
-	"context"
 	"net/http"
 	"reflect"
 
@@ -12,21 +11,42 @@ import (
 	sidecar "gossip-sidecar/clients/go"
 )
 
-type historyKey struct{ session *sessions.Session }
-
 type history struct {
 	loaded     *sidecar.Session
 	hasChanged bool
 }
 
-// noteLoaded uses the request's context, as gorilla's registry does, since a sessions.Session has no place for this.
+// histories has a *history for each *sessions.Session that was loaded, since a session has no place for that.
+//
+// They are the values of a session in gorilla's registry, which all copies of a request share. A context would not do: the registry
+// loads with the first copy that it has seen, and a handler saves with its own.
+func histories(r *http.Request) map[any]any {
+	holder, _ := sessions.GetRegistry(r).Get(unsavedStore{}, "gossip-sidecar-histories") // Only an invalid name fails.
+	return holder.Values
+}
+
+// unsavedStore has sessions that end with their request.
+type unsavedStore struct{}
+
+func (s unsavedStore) Get(r *http.Request, name string) (*sessions.Session, error) {
+	return s.New(r, name)
+}
+
+func (s unsavedStore) New(_ *http.Request, name string) (*sessions.Session, error) {
+	return sessions.NewSession(s, name), nil
+}
+
+func (unsavedStore) Save(*http.Request, http.ResponseWriter, *sessions.Session) error {
+	return nil
+}
+
 func noteLoaded(r *http.Request, session *sessions.Session, loaded *sidecar.Session) {
-	*r = *r.WithContext(context.WithValue(r.Context(), historyKey{session}, &history{loaded: loaded}))
+	histories(r)[session] = &history{loaded: loaded}
 }
 
 // hasEverChanged stays true after the first change. A map shows no assignment, and a socket may assign what it has saved before.
 func hasEverChanged(r *http.Request, session *sessions.Session, wanted content) bool {
-	past, wasLoaded := r.Context().Value(historyKey{session}).(*history)
+	past, wasLoaded := histories(r)[session].(*history)
 	if !wasLoaded || past.loaded.ID != session.ID {
 		return true
 	}

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gorilla/sessions"
+
 	sidecar "gossip-sidecar/clients/go"
 	"gossip-sidecar/clients/go/gorilla"
 )
@@ -44,6 +46,14 @@ func page(w http.ResponseWriter, r *http.Request) error {
 		ended, end := context.WithCancel(r.Context())
 		end()
 		r = r.WithContext(ended)
+	}
+
+	if r.Form.Has("middleware") {
+		// It uses a session of another store, and passes on a copy of the request.
+		if _, err := sessions.NewCookieStore([]byte("secret")).Get(r, "auth"); err != nil {
+			return err
+		}
+		r = r.WithContext(r.Context())
 	}
 
 	name := "sid"
@@ -95,7 +105,11 @@ func page(w http.ResponseWriter, r *http.Request) error {
 		session.Values["cart"] = r.FormValue("cart")
 	}
 
-	if err := session.Save(r, w); err != nil {
+	save := session.Save
+	if r.Form.Has("all") {
+		save = sessions.Save
+	}
+	if err := save(r, w); err != nil {
 		return err
 	}
 	cart, _ := session.Values["cart"].(string)
