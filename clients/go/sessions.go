@@ -130,11 +130,16 @@ func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration
 
 	wanted := content{string(session.Data), atMost(age, longestTTL)}
 	isChanged := session.stored != wanted.text
+	keys := s.keysOfID(session.ID)
 	if !isChanged && (wanted.age-time.Until(session.expiresAt)).Abs() < atMost(age/10, renewalStep) {
-		return nil
+		// The caller may send the cookie again, which would replace that of a login since.
+		found, err := s.Client.GetMany(ctx, keys.all())
+		if err == nil && sessionIn(found, keys) == nil {
+			return ErrSessionEnded
+		}
+		return err
 	}
 
-	keys := s.keysOfID(session.ID)
 	var err error
 	if isChanged {
 		err = s.write(ctx, keys.data, wanted.text, wanted.age, "*")

@@ -31,6 +31,9 @@ export class SessionStore extends expressSession.Store {
   // Is set while express-session ends this response. With `unset: "destroy"`, it calls `destroy` only then.
   #endingResponse = null;
 
+  // A store is not told the option `rolling`. This is undefined until an answer has shown it, and stays true once one has.
+  #isRolling;
+
   // For each id that a running request has made: whether it is stored, and the id of the request's cookie, which this pod lacks.
   #newIds = new Map();
   #endedRequests = new FinalizationRegistry((id) => this.#newIds.delete(id));
@@ -120,9 +123,10 @@ export class SessionStore extends expressSession.Store {
       this.#calls.set(request, calls);
 
       const isBlank = () => this.#isUnstored(request.sessionID) && !hasData(request.session);
+      const sendsCookie = this.#foreseeCookie(request);
       holdAnswer(request, {
         needsStore: () => calls.length > 0 || !request.session || !isBlank(),
-        store: () => this.#finish(request).catch(throwAsServerError),
+        store: () => this.#finish(request, sendsCookie).catch(throwAsServerError),
         send: (end) => this.#send(request.res, end),
       });
       hideCookieWhile(request, isBlank);
@@ -130,13 +134,33 @@ export class SessionStore extends expressSession.Store {
     noteDestroy(request.session, this.#calls.get(request));
   }
 
+  /** Returns a function that says whether express-session may still send the cookie that the request has come with. */
+  #foreseeCookie(request) {
+    const { res: response, sessionID: id } = request;
+    if (!this.#sessions.has(request.session)) return () => false;
+
+    const first = JSON.stringify(dataOf(request.session));
+    const isChanged = () => JSON.stringify(dataOf(request.session)) !== first;
+    const isOpen = () => request.session && request.sessionID === id;
+    const { writeHead } = response;
+    let hasHead = false;
+
+    response.writeHead = (...parts) => {
+      writeHead.apply(response, parts);
+      hasHead = true;
+      if (isOpen() && !isChanged()) this.#isRolling ||= String(response.getHeader("set-cookie")).includes(encodeURIComponent(id));
+      return response;
+    };
+    return () => !hasHead && isOpen() && (this.#isRolling !== false || (request.session.cookie.expires != null && isChanged()));
+  }
+
   /** Does what express-session would do after it has sent the head, so that its own call finds nothing left to write. */
-  async #finish(request) {
+  async #finish(request, sendsCookie) {
     let isStored = false;
     try {
       const failure = await firstFailureOf(this.#calls.get(request));
       if (failure) throw failure;
-      isStored = !request.session || !request.sessionID || (await this.#set(request.session.id, request.session));
+      isStored = !request.session || !request.sessionID || (await this.#set(request.session.id, request.session, sendsCookie()));
     } finally {
       // express-session saves nothing for a request without an id, and sets no cookie.
       if (!isStored) request.sessionID = undefined;
@@ -169,7 +193,7 @@ export class SessionStore extends expressSession.Store {
   }
 
   /** Returns false if the session was logged out. */
-  async #set(id, object) {
+  async #set(id, object, sendsCookie) {
     if (this.#isUnstored(id)) {
       // With `saveUninitialized`, each probe and each junk cookie would otherwise take room.
       return !hasData(object) || this.#create(id, object);
@@ -177,7 +201,7 @@ export class SessionStore extends expressSession.Store {
 
     const data = dataOf(object);
     const known = this.#sessions.get(object);
-    if (await this.#save(known?.id === id ? Object.assign(known, { data }) : { id, data }, object)) return true;
+    if (await this.#save(known?.id === id ? Object.assign(known, { data }) : { id, data }, object, sendsCookie)) return true;
 
     // A request that has outlived its session saves nothing. For other callers, `set` is documented to insert.
     return !known && !object.req && this.#create(id, object);
@@ -204,9 +228,9 @@ export class SessionStore extends expressSession.Store {
   }
 
   /** Returns whether the session is still there. */
-  async #save(session, object) {
+  async #save(session, object, sendsCookie) {
     try {
-      await this.#keys.save(session, this.#ageOf(object));
+      await this.#keys.save(session, this.#ageOf(object), sendsCookie);
       return true;
     } catch (error) {
       if (error instanceof SessionEnded) return false;

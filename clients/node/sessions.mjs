@@ -74,7 +74,8 @@ export class SessionKeys {
     return session;
   }
 
-  async save(session, age) {
+  /** Without `sendsCookie`, a save that has nothing to write does not look whether the session has ended. */
+  async save(session, age, sendsCookie) {
     const content = contentOf(session.data, age);
     if (age <= 0) {
       await this.retire(session.id);
@@ -83,9 +84,13 @@ export class SessionKeys {
 
     const [before, wanted] = [this.#stored.get(session), storedNow(content)];
     const isChanged = before?.text !== wanted.text;
-    if (!isChanged && Math.abs(wanted.expiresAt - before.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) return;
-
     const keys = this.#layout.keysOf(hashOf(session.id));
+    if (!isChanged && Math.abs(wanted.expiresAt - before.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) {
+      // The caller may send the cookie again, which would replace that of a login since.
+      if (sendsCookie && !sessionIn(await this.#read(keys), keys)) throw new SessionEnded();
+      return;
+    }
+
     if (isChanged) {
       await this.#write(keys.data, content.text, content.age, "*").catch(bear(412));
     } else {
@@ -259,7 +264,7 @@ export class Sessions {
   }
 
   save(session, age) {
-    return this.#keys.save(session, age);
+    return this.#keys.save(session, age, true);
   }
 
   async logOut(id) {

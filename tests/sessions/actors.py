@@ -94,7 +94,7 @@ class Shop:
 
     /about                  does not use the session
     /visit?cart=…&twice     puts that, or a hat, into the cart; with `twice`, it has saved another cart before, except in Flask
-    /cart?gate=KEY          changes nothing; between loading and saving the session, it waits for that key
+    /cart?gate=KEY          changes nothing; it waits for that key between loading and saving; with `saved`, Express first saves a cart
     /login?remember=SECS    logs in under a new id, and keeps the cart; with `saved`, Express first saves the session
     /logout?farewell&token  logs out in the framework's usual way; Flask and Passport leave a message, and Express first stores a token
     /me                     401 unless the user is logged in

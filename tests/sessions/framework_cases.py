@@ -4,7 +4,7 @@ import contextlib
 import http.client
 import re
 
-from actors import SHOP_PORT, Browser, Shop, assert_refused, fill, log_in
+from actors import HOUR, SHOP_PORT, Browser, Shop, assert_refused, fill, log_in
 from catalog import case
 from harness import HANG_LIMIT_SECS
 from harness.report import assert_same
@@ -125,3 +125,17 @@ def a_second_answer_does_not_replace_a_held_one(stage):
     shop = stage.one_shop()
     assert_same(log_in(shop).get(shop, "/two-answers").status, 401)
     until("the second answer is refused", lambda: shop.sidecar.status("GET", "/map/refusal") == 200)
+
+
+@case(stores="Express")
+def a_request_that_has_saved_does_not_repeat_an_ended_cookie(stage):
+    # Without `rolling`, express-session repeats a cookie that has an expiry if the request has changed the session.
+    shop = stage.one_shop()
+    browser = log_in(shop, f"remember={HOUR}")
+    browser.do(shop, "/me")
+
+    poll = stage.pool.submit(browser.get, shop, "/cart?saved&gate=gate")
+    until("the request has saved", lambda: shop.cart_of(browser.cookie) == "first" and shop.sidecar.stat("blockedRequests"))
+    browser.do(shop, "/login")
+    shop.sidecar.put("gate", "open")
+    assert_same((poll.result().status, poll.result().headers["Set-Cookie"]), (200, None))

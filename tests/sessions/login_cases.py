@@ -11,6 +11,7 @@ from actors import DAY, HOUR, Browser, Shop, assert_refused, log_in, log_out_at_
 from catalog import ONE_OF_EACH, case
 from harness.report import assert_same
 from harness.wait import until, until_same
+from tap import Tap
 
 # --- the cases that wait for timeouts come first -----------------------------------------------------------------------------------------
 
@@ -174,6 +175,37 @@ def a_request_that_changes_nothing_overwrites_nothing(stage):
     browser.do(shop, "/save?cart=scarf")
     shop.sidecar.put("gate", "open")
     assert_same((reader.result().body.strip(), browser.do(shop, "/me")), (b"hat", "scarf"))
+
+
+@case(stores=ONE_OF_EACH + "|Passport")
+def a_request_from_before_a_login_does_not_undo_it(stage):
+    # With AGE, each answer repeats the cookie. Express's store learns that from the first one.
+    shop = stage.one_shop(AGE=str(HOUR))
+    for gate in ["first", "second"]:
+        browser = Browser()
+        browser.do(shop, "/visit", "POST")
+        poll = stage.begin(browser, shop, f"/cart?gate={gate}")
+        browser.do(shop, "/login")
+        assert not poll.done(), "the request has not waited"
+
+        shop.sidecar.put(gate, "open")
+        assert_same(poll.result().headers["Set-Cookie"] is None, True)
+        response = browser.get(shop, "/me")
+        assert_same((response.status, "Set-Cookie" in response.headers), (200, True))
+
+
+@case(stores=ONE_OF_EACH + "|Passport")
+def an_unchanged_session_is_read_again_only_for_a_cookie(stage):
+    [sidecar] = stage.sidecars(1)
+    for variables in [{}, {"AGE": str(HOUR)}]:
+        shop = Shop(stage, sidecar, Tap(stage, sidecar), **variables)
+        browser = log_in(shop)
+        for page in ["/me", "/save?cart=hat"]:
+            browser.do(shop, page)
+
+        shop.tap.methods.clear()
+        has_cookie = "Set-Cookie" in browser.get(shop, "/me").headers
+        assert_same(shop.tap.methods, ["GET"] * (2 if has_cookie else 1))
 
 
 @case

@@ -77,12 +77,17 @@ MUTATIONS = [
     Mutation("the check for changes", login_cases.a_request_that_changes_nothing_overwrites_nothing, "is not (b'hat', 'scarf')", [
         ("Flask", FLASK, " - _FRAMEWORKS_KEYS", ""),
         ("Express", NODE, "before?.text !== wanted.text", "true"),
-        ("gorilla", GORILLA, "!hasEverChanged(r, session, wanted)", "false"),
+        ("gorilla", GORILLA, "unchanged != nil", "false"),
     ]),
     Mutation("the held answer", framework_cases.a_save_that_fails_replaces_the_answer, "is not (500, None, True)", [
         ("Express", "node/held-answer.mjs", "await store();", ""),
     ]),
     Mutation("the hidden cookie", framework_cases.a_session_that_is_not_stored_sets_no_cookie, "is not (200, None)", [
         ("Express", EXPRESS, "if (isHidden())", "if (false)"),
+    ]),
+    Mutation("the read before a cookie", login_cases.a_request_from_before_a_login_does_not_undo_it, "False is not True", [
+        ("Flask", PYTHON, "not session_in(self._client.entries_of(keys), keys)", "False"),
+        ("Express", NODE, "sendsCookie && ", "false && "),
+        ("gorilla", GO, "sessionIn(found, keys) == nil", "len(found) < 0"),
     ]),
 ]

@@ -21,6 +21,7 @@ class Tap:
     def __init__(self, stage, sidecar):
         self.sidecar = sidecar
         self.actions = []
+        self.methods = []
         tap = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -37,6 +38,7 @@ class Tap:
 
     def relay(self, handler):
         body = handler.rfile.read(int(handler.headers.get("Content-Length", 0)))
+        self.methods.append(handler.command)
         if self.actions and re.match(self.actions[0][0], f"{handler.command} {unquote(handler.path)}"):
             _, action = self.actions.pop(0)
             action()

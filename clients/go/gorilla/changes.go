@@ -44,15 +44,18 @@ func noteLoaded(r *http.Request, session *sessions.Session, loaded *sidecar.Sess
 	histories(r)[session] = &history{loaded: loaded}
 }
 
-// hasEverChanged stays true after the first change. A map shows no assignment, and a socket may assign what it has saved before.
-func hasEverChanged(r *http.Request, session *sessions.Session, wanted content) bool {
+// loadedIfUnchanged stays nil after the first change. A map shows no assignment, and a socket may assign what it has saved before.
+func loadedIfUnchanged(r *http.Request, session *sessions.Session, wanted content) *sidecar.Session {
 	past, wasLoaded := histories(r)[session].(*history)
 	if !wasLoaded || past.loaded.ID != session.ID {
-		return true
+		return nil
 	}
 
 	// gob writes a map in a random order, so the bytes would not show that nothing has changed.
 	first, err := decode(past.loaded.Data)
 	past.hasChanged = past.hasChanged || err != nil || !reflect.DeepEqual(first, wanted)
-	return past.hasChanged
+	if past.hasChanged {
+		return nil
+	}
+	return past.loaded
 }

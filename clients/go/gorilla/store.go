@@ -169,8 +169,8 @@ func (s *Store) create(r *http.Request, session *sessions.Session) error {
 
 func (s *Store) save(r *http.Request, session *sessions.Session) error {
 	wanted := s.contentOf(session)
-	if !hasEverChanged(r, session, wanted) {
-		return s.renew(session)
+	if unchanged := loadedIfUnchanged(r, session, wanted); unchanged != nil {
+		return s.Sessions.Save(uncancelled, unchanged, s.ageOf(session))
 	}
 
 	data, err := encode(wanted)
@@ -178,18 +178,6 @@ func (s *Store) save(r *http.Request, session *sessions.Session) error {
 		return err
 	}
 	return s.Sessions.Save(uncancelled, &sidecar.Session{ID: session.ID, Data: data}, s.ageOf(session))
-}
-
-// renew keeps what another request has saved.
-func (s *Store) renew(session *sessions.Session) error {
-	present, err := s.Sessions.Load(uncancelled, session.ID)
-	if err != nil {
-		return err
-	}
-	if present == nil {
-		return sidecar.ErrSessionEnded
-	}
-	return s.Sessions.Save(uncancelled, present, s.ageOf(session))
 }
 
 func (s *Store) contentOf(session *sessions.Session) content {

@@ -140,10 +140,13 @@ class Sessions:
         content = Content(self._serializer.dumps(session.data), min(age, LONGEST_TTL))
         before, wanted = session._stored, _stored_now(content)
         is_changed = before is None or before.text != wanted.text
+        keys = self._layout.keys_of_id(session.id)
         if before and not is_changed and abs(wanted.expires_at - before.expires_at) < min(_RENEWAL_STEP_S, age / 10):
+            # The caller may send the cookie again, which would replace that of a login since.
+            if not session_in(self._client.entries_of(keys), keys):
+                raise SessionEnded
             return
 
-        keys = self._layout.keys_of_id(session.id)
         with _bearing(412):
             if is_changed:
                 self._write(keys.data, content.text, content.age, if_match="*")

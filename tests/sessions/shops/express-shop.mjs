@@ -62,6 +62,7 @@ async function act(request) {
     if ("twice" in query) await call(Object.assign(request.session, { cart: "first" }), "save");
     request.session.cart = query.cart ?? "hat";
   } else if (params.name === "cart") {
+    if ("saved" in query) await call(Object.assign(request.session, { cart: "first" }), "save");
     await awaitGate(query);
   } else if (params.name === "login") {
     if ("saved" in query) await call(request.session, "save");

@@ -13,6 +13,10 @@ class Cookie {
     this.originalMaxAge = ms;
   }
 
+  get expires() {
+    return this.originalMaxAge && new Date(Date.now() + this.originalMaxAge);
+  }
+
   /** `false` asks for a cookie that ends with the browser. */
   set expires(date) {
     this.originalMaxAge = date && date - Date.now();
@@ -74,9 +78,10 @@ function finishWithResponse(request, response, options, cookieId, first) {
   const isNew = () => request.sessionID !== cookieId;
   const isModified = () => request.sessionID !== first.id || contentOf(request.session) !== first.content;
   const wantsSave = () => isModified() || (isNew() ? options.saveUninitialized : options.resave);
+  const repeatsCookie = () => options.rolling || (request.session.cookie.expires != null && isModified());
 
   response.writeHead = (...values) => {
-    if (request.session && request.sessionID && (isNew() ? wantsSave() : options.rolling)) {
+    if (request.session && request.sessionID && (isNew() ? wantsSave() : repeatsCookie())) {
       response.setHeader("Set-Cookie", `${options.name}=${sign(request.sessionID, [options.secret].flat()[0])}`);
     }
     return writeHead.apply(response, values);
