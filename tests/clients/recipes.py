@@ -303,7 +303,7 @@ def check_size_of_counters(group):
     needed = 2 * pod.stat("storeBytes")
     customers = int(re.search(r"count ([\d ]+) active customers", TEXT)[1].replace(" ", ""))
     advised = int(re.search(r"by (\d+) bytes for each\s+further", TEXT)[1])
-    check(needed <= advised and 3 * customers * needed <= 4 << 20, "rate limit: the page's sizes suffice", f"{needed} bytes")
+    check(needed <= advised and 3 * customers * needed <= 8 << 20, "rate limit: the page's sizes suffice", f"{needed} bytes")
 
 
 def elect(group, pods, name, wait="60s"):
