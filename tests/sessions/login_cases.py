@@ -111,6 +111,19 @@ def no_renewal_outlasts_the_longest_life(stage):
     until("the session ends", lambda: not shop.accepts(browser.cookie), poll_secs=0.2)
 
 
+@case(stores="Django")
+def a_timeout_fails_no_request_that_changes_nothing(stage):
+    shop = stage.one_shop(AGE=str(HOUR), LONGEST="5")
+    browser = log_in(shop)
+    marker, _ = shop.keys_of_login()
+    reader = stage.begin(browser, shop, "/cart?gate=gate")
+
+    until("the session ends", lambda: marker not in shop.entries(), poll_secs=0.2)
+    shop.sidecar.put("gate", "open")
+    assert_same(reader.result().status, 200)
+    assert_refused({browser.cookie} - {None}, shop)
+
+
 @case
 def a_second_tab_undoes_no_logout(stage):
     shops = stage.two_shops()

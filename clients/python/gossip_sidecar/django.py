@@ -190,7 +190,9 @@ class SessionStore(SessionBase):
         try:
             _sessions().save(session, self.get_expiry_age())
         except SessionEnded:
-            raise UpdateError from None
+            # Only an error keeps Django from sending the cookie. A request that loses nothing by a timeout does not deserve one.
+            if self.modified or not session.has_timed_out():
+                raise UpdateError from None
         return session
 
     def delete(self, session_key: str | None = None) -> None:

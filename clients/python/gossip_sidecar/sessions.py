@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hmac
 import json
+import math
 import secrets
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -66,6 +67,12 @@ class Session:
     id: str = field(repr=False)
     data: Any
     _stored: _Stored | None = field(default=None, repr=False, compare=False)
+    # On the monotonic clock, as it was when the session was loaded.
+    _marker_expires_at: float = field(default=math.inf, repr=False, compare=False)
+
+    def has_timed_out(self) -> bool:
+        """Whether time alone explains the end of this session. The second allows for the time that loading took."""
+        return time.monotonic() > self._marker_expires_at - 1
 
     def replace_data(self, data: Any, *, was_assigned: bool) -> None:
         """After an assignment, the next save writes even unchanged data, since another request may have changed the stored one."""
@@ -129,7 +136,11 @@ class Sessions:
             found = self._client.entries_of(keys)
 
         content = session_in(found, keys)
-        return Session(session_id, self._serializer.loads(content.text), _stored_now(content)) if content else None
+        if not content:
+            return None
+
+        marker_ttl = (found[keys.marker].ttl or 0) if keys.marker in found else math.inf
+        return Session(session_id, self._serializer.loads(content.text), _stored_now(content), time.monotonic() + marker_ttl)
 
     def save(self, session: Session, age: float) -> None:
         """Writes the session's data if it has changed, and renews its age. Raises SessionEnded if the session is gone."""
