@@ -13,7 +13,7 @@ from systems import Connection, Processes, turns, wait_until
 ONE_WAY_S = 0.025
 # The limits in MiB: the manifests', one with room to spare, and none.
 LIMITS = {"the manifests' limit": 31, "a limit of 128 MiB": 128, "no limit": None}
-# The keys and the bytes of their values, which nearly fill the manifests' 4 MiB.
+# The keys and the bytes of their values, which nearly fill a map of 4 MiB.
 MAPS = {"small values": (19_000, 100), "large values": (4, 1_000_000)}
 
 
