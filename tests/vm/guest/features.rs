@@ -21,7 +21,7 @@ pub fn turn_on() -> [&'static str; 6] {
         fs::write(format!("{DEFAULTS_DIR}/d{number}"), &value).unwrap();
     }
     thread::spawn(|| {
-        for number in 0.. {
+        for number in 0..u32::MAX {
             fs::write(format!("{DEFAULTS_DIR}/d0"), number.to_string()).unwrap();
             thread::sleep(RELOAD_PAUSE);
         }
