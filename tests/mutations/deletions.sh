@@ -16,7 +16,7 @@ mutation "a record stays ephemeral though it replaces a lasting value" store/map
     'if lasts_long_enough {' 'if lasts_long_enough || true {' store::merging
 mutation "deletions of expiring keys are dropped above the quota" store/map.rs \
     'None => {}' \
-    'None if record.is_ephemeral() && self.bytes() > self.limits.max_store_bytes => return Merged::Outdated, None => {}' exchange::full
+    'None if record.is_ephemeral() && self.bytes() > self.capacity.bytes => return Merged::Outdated, None => {}' exchange::full
 mutation "a DNS outage counts as being alone" gossip/membership/group.rs '&& !members.discovery.is_silent()' '' scenarios::lone_pods
 
 # Absent keys.

@@ -30,8 +30,8 @@ mutation "a failed look-up means that there is nobody" gossip/membership/discove
     'Self::Unknown => return None,' 'Self::Unknown => (Coverage::Empty, Vec::new()),' scenarios::promises
 mutation "a DNS answer without the pod is believed" gossip/membership/discovery.rs \
     'Self::Complete(_) | Self::NoRecords' 'Self::NoRecords' scenarios::dns_cache
-mutation "a pod that is too small for the map becomes ready" gossip/lifecycle/readiness.rs \
-    '.max(outgrown_at_ms)' '.max(outgrown_at_ms.and(None))' scenarios::room
+mutation "a pod that is too small for the map becomes ready" gossip/membership/group.rs \
+    'larger.max_by_key(|pod| pod.responded_ms)' 'larger.max_by_key(|pod| pod.responded_ms).and(None)' scenarios::room
 mutation "a pod becomes ready with a part of a shrunk pod's map" store/quota.rs \
     'size_bytes.max(totals.bytes - totals.bytes / 5)' 'size_bytes' scenarios::room
 mutation "a large snapshot makes a pod ready that has no room for the next write" exchange/conclusions.rs \
