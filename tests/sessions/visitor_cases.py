@@ -85,27 +85,24 @@ def a_first_return_on_each_pod_loses_no_write(stage):
     assert_same([here.cart_of(cookie), there.cart_of(cookie)], ["scarf"] * 2)
 
 
-@case(stores=ONE_OF_EACH)
-def a_first_return_that_stalls_loses_no_write(stage):
+def carts_after_stalled_return(stage, path):
+    """Another pod serves `path` while the cookie's first return stalls before its first write."""
     here, there = stage.two_tapped_shops()
     cookie = visit(here).cookie
 
-    there.tap.before("PUT", lambda: Browser(cookie).do(here, "/visit?cart=scarf"))
+    there.tap.before("PUT", lambda: Browser(cookie).do(here, path))
     there.cart_of(cookie)
     assert not there.tap.actions, "the request has not stalled"
 
     stage.converge()
-    assert_same([here.cart_of(cookie), there.cart_of(cookie)], ["scarf"] * 2)
+    return [here.cart_of(cookie), there.cart_of(cookie)]
+
+
+@case(stores=ONE_OF_EACH)
+def a_first_return_that_stalls_loses_no_write(stage):
+    assert_same(carts_after_stalled_return(stage, "/visit?cart=scarf"), ["scarf"] * 2)
 
 
 @case(stores=ONE_OF_EACH)
 def a_first_return_that_stalls_undoes_no_logout(stage):
-    here, there = stage.two_tapped_shops()
-    cookie = visit(here).cookie
-
-    there.tap.before("PUT", lambda: Browser(cookie).do(here, "/logout"))
-    there.cart_of(cookie)
-    assert not there.tap.actions, "the request has not stalled"
-
-    stage.converge()
-    assert_same([here.cart_of(cookie), there.cart_of(cookie)], ["", ""])
+    assert_same(carts_after_stalled_return(stage, "/logout"), ["", ""])
