@@ -96,25 +96,23 @@ impl MapSize {
         let by_setting =
             if self.role == Role::Guest { LimitedBy::SettingOfGuest } else { LimitedBy::Setting };
 
-        match (self.setting, limit) {
-            (Some(bytes), Limit::Bytes(limit_bytes))
-                if bytes > self.largest_size_in(limit_bytes) =>
-            {
-                (self.largest_size_in(limit_bytes), LimitedBy::Memory)
-            }
-            (Some(bytes), _) => (bytes, by_setting),
-            // A guest must hold the map of any pod with its limit, whatever that pod's setting is.
-            (None, Limit::Bytes(limit_bytes)) if self.role == Role::Guest => {
-                (self.largest_size_in(limit_bytes), LimitedBy::Memory)
-            }
-            (None, Limit::Bytes(limit_bytes)) => {
-                (self.usual_size_in(limit_bytes), LimitedBy::Memory)
-            }
+        let Limit::Bytes(limit_bytes) = limit else {
             // A pod probably has the manifests' limit, even if it cannot read it.
-            (None, Limit::Unknown) if self.role == Role::Pod => {
-                (INSTALL_SIZE_BYTES, LimitedBy::Default)
-            }
-            (None, _) => (SIZE_WITHOUT_LIMIT_BYTES, LimitedBy::Default),
+            let may_have_limit = limit == Limit::Unknown && self.role == Role::Pod;
+            return match self.setting {
+                Some(bytes) => (bytes, by_setting),
+                None if may_have_limit => (INSTALL_SIZE_BYTES, LimitedBy::Default),
+                None => (SIZE_WITHOUT_LIMIT_BYTES, LimitedBy::Default),
+            };
+        };
+
+        let largest_bytes = self.largest_size_in(limit_bytes);
+        match self.setting {
+            Some(bytes) if bytes <= largest_bytes => (bytes, by_setting),
+            Some(_) => (largest_bytes, LimitedBy::Memory),
+            // A guest must hold the map of any pod with its limit, whatever that pod's setting is.
+            None if self.role == Role::Guest => (largest_bytes, LimitedBy::Memory),
+            None => (self.usual_size_in(limit_bytes), LimitedBy::Memory),
         }
     }
 
