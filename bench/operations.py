@@ -256,7 +256,7 @@ CHANGES = Scene("changes", SMALL_MAP_KEYS, [
     OPEN_FEED,
 ])
 
-ROLL_OUT = Scene("roll-out", SMALL_MAP_KEYS, [NEWCOMER, DRAIN])
+ROLL_OUT = Scene("rollout", SMALL_MAP_KEYS, [NEWCOMER, DRAIN])
 
 ENCRYPTED = Scene("encrypted", SMALL_MAP_KEYS, [PUT, PUT_CONFIRMED, VISIBLE], {"GOSSIP_KEY_FILE": "{folder}/keys"})
 

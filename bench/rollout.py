@@ -1,4 +1,4 @@
-"""How soon a plain write is on every ready pod, while a roll-out replaces all pods behind a DNS cache."""
+"""How soon a plain write is on every ready pod, while a rollout replaces all pods behind a DNS cache."""
 
 import argparse
 import concurrent.futures
@@ -23,7 +23,7 @@ from workloads import EVENTS, VALUE
 SERVICE = "my-shop-gossip.default.svc.cluster.local"
 READY_SERVICE = "my-shop-ready.default.svc.cluster.local"
 CACHE_S = 30
-# The cached answers are this old when the roll-out begins, so that they expire in its course.
+# The cached answers are this old when the rollout begins, so that they expire in its course.
 CACHE_AGE_S = 18
 
 # The share of the pods that each step replaces, as in a Deployment's default for maxSurge.
@@ -45,7 +45,7 @@ def rollout(options: argparse.Namespace) -> Iterator[Sample]:
                 delays = sorted(delays_during_roll_out(group, step_s))
 
             for percent in (50, 99):
-                yield f"roll-out of {size} pods: p{percent} ms", name, delays[len(delays) * percent // 100] * 1000
+                yield f"rollout of {size} pods: p{percent} ms", name, delays[len(delays) * percent // 100] * 1000
 
 
 class Nameserver:

@@ -2,7 +2,7 @@
 # and only if a NetworkPolicy of yours already restricts the ingress of these pods. A pod that any policy selects admits only what
 # its policies list, so alone this policy would close your application's ports.
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

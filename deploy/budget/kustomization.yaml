@@ -1,6 +1,6 @@
 # Adds a PodDisruptionBudget for the group's pods. List it after ../sidecar.
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # Two budgets on one pod block every eviction, so the build fails if your resources have a budget too:
 #   If that budget covers the group's pods, remove this component. Yours does the same job if it leaves one pod running.

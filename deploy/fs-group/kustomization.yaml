@@ -1,7 +1,7 @@
 # Sets `fsGroup: 65532` in the group's pods, unless they have an fsGroup, so that the sidecar can write to a volume that belongs to
 # root. List it after ../sidecar.
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # A new fsGroup also becomes the group of the files on your application's volumes. OpenShift assigns an fsGroup, and refuses this one.
 apiVersion: kustomize.config.k8s.io/v1alpha1

@@ -4,7 +4,7 @@
 #     - ../gossip-sidecar/deploy/sidecar
 #     - ../gossip-sidecar/deploy/mesh
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # If the mesh's proxy runs as an ordinary container, it starts after the sidecar and stops before the sidecar. Through such a proxy,
 # a new pod could not copy the map, and an old pod could not hand over its last writes.

@@ -5,7 +5,7 @@
 #     - ../gossip-sidecar/deploy/sidecar
 #     - ../gossip-sidecar/deploy/mirror   # before or after the other optional components
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # Mount the volume in your own container, as docs/RECIPES.md#keys-as-files shows. examples/README.md has the patches for another
 # prefix, and for telling your program to reload, by an HTTP request or a signal.

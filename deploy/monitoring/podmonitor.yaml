@@ -9,7 +9,7 @@
 #     prometheus.io/scrape: "true"
 #     prometheus.io/port: "46748"
 #
-# That configuration skips pods that are still Pending, so no alert reports a stalled roll-out.
+# That configuration skips pods that are still Pending, so no alert reports a stalled rollout.
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:

@@ -1,7 +1,7 @@
 # Gives no node a second pod of a workload until every node has one. For Deployments and StatefulSets; list it after ../sidecar. It
 # does not set `replicas`: docs/INSTALL.md does that.
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # A node counts even while it is down or cordoned, so that a drain does not leave two copies of the map on one node. The drained pod
 # stays Pending instead. Kubernetes cannot tell such a node from one that is tainted for good, as a control plane often is. So with more
@@ -18,7 +18,7 @@ patches:
     patch: |-
       - {op: test, path: /remove-the-component-one-per-node-because-a-daemonset-is-spread-already, value: true}
 
-  # With matchLabelKeys, only the pods of one ReplicaSet count. So a roll-out can start a new pod beside each old one.
+  # With matchLabelKeys, only the pods of one ReplicaSet count. So a rollout can start a new pod beside each old one.
   - target: {labelSelector: gossip-sidecar/workload}
     patch: |-
       kind: Deployment

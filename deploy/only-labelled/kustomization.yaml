@@ -5,7 +5,7 @@
 #     - ../gossip-sidecar/deploy/only-labelled   # first
 #     - ../gossip-sidecar/deploy/sidecar
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # docs/INSTALL.md#several-workloads has the rules.
 #

@@ -8,7 +8,7 @@
 #   kubectl rollout status deployment/shop
 #   kubectl exec deployment/shop -c gossip-sidecar -- /gossip-sidecar check
 #
-# A group that already runs without a key needs three roll-outs: see docs/internals/MANIFESTS.md#give-a-running-group-a-key.
+# A group that already runs without a key needs three rollouts: see docs/internals/MANIFESTS.md#give-a-running-group-a-key.
 #
 # The added objects take their namespace and their names from the Deployment. The Deployment's name becomes part of a Service's
 # name, so it must begin with a letter, and have no dot and at most 56 characters. For other names, see

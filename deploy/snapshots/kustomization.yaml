@@ -6,7 +6,7 @@
 #     - ../gossip-sidecar/deploy/tolerate-outages
 #     - ../gossip-sidecar/deploy/snapshots
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # An emptyDir is deleted with its pod. So the map is lost if you scale to zero, or if the kubelets shut all nodes down gracefully, as
 # Talos does by default. Without ../tolerate-outages, it is also lost in a power cut of more than six minutes.

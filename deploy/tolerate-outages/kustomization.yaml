@@ -2,7 +2,7 @@
 # emptyDirs of ../snapshots with them. With ../snapshots/node, it only spares the pods a restart after their node has lost its link to the
 # control plane for that long. List it after ../sidecar.
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # A dead node's pod is then not replaced until you delete the Node: see docs/OPERATIONS.md#when-a-node-dies.
 apiVersion: kustomize.config.k8s.io/v1alpha1

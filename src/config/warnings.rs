@@ -23,7 +23,7 @@ pub fn warnings(lookup: Lookup<'_>) -> Vec<String> {
     if is_set("READY_TIMEOUT") && is_set("READY_DNS_NAME") {
         warnings.push(
             "READY_TIMEOUT is set, so new pods do not wait for the pods in READY_DNS_NAME, and a \
-             roll-out can lose the map; unset READY_TIMEOUT unless you accept that risk, or this is \
+             rollout can lose the map; unset READY_TIMEOUT unless you accept that risk, or this is \
              a DaemonSet that DNS or the network itself needs"
                 .to_owned(),
         );

@@ -160,7 +160,7 @@ class Group:
         self.list_components("daemonset/sidecar")
 
     def start_new_pods_at_once(self):
-        """So that even a busy machine ends a roll-out before the DNS cache expires."""
+        """So that even a busy machine ends a rollout before the DNS cache expires."""
         self.edit(lambda deployment, _: deployment["spec"].update(strategy={"rollingUpdate": {"maxSurge": "100%"}}))
 
     # --- commands ---

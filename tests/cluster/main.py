@@ -21,7 +21,7 @@ from waits import side_by_side
 # These cases mostly wait: for a stall, for DNS, or for Kubernetes to notice a dead node.
 OWN_RACKS_AT_A_TIME = 5
 
-# These mostly replace pods. With more, a roll-out on two cores outlasts the DNS cache that it is meant to race.
+# These mostly replace pods. With more, a rollout on two cores outlasts the DNS cache that it is meant to race.
 ON_SHARED_RACK_AT_A_TIME = 3
 
 

@@ -1,4 +1,4 @@
-"""A roll-out whose new pods cannot copy the map, and that has to leave the old pods running."""
+"""A rollout whose new pods cannot copy the map, and that has to leave the old pods running."""
 
 from group import addresses, is_ready, is_terminating, sidecar_age_secs
 from waits import until

@@ -41,7 +41,7 @@ def contents(pod):
 
 
 def check_has_map(text, pod, expected):
-    """It must have all keys as soon as it is ready, since a roll-out stops an old pod then."""
+    """It must have all keys as soon as it is ready, since a rollout stops an old pod then."""
     pod.wait_until_ready()
     found = contents(pod)
     check(found == expected and pod.has_survived(), f"{text} is ready with all {expected[0]} keys", found)

@@ -75,7 +75,7 @@ def group(size, *flags, image=IMAGE):
 
 
 def newcomer_beside(pod, *flags, ip="127.0.0.2"):
-    """Starts a pod as a roll-out does, while the ready Service lists this one. Does not wait until it is ready."""
+    """Starts a pod as a rollout does, while the ready Service lists this one. Does not wait until it is ready."""
     return pod_at(ip, [pod.ip, ip], pod, f"--env=READY_DNS_NAME={pod.ip}", *flags).started()
 
 

@@ -55,7 +55,7 @@ mkdir -p defaults/preset && printf on >defaults/preset/checkout
 export LOG_CHANGES=flags/,flags-end/,large/,preset/,gap/ DEFAULTS_DIR=$scratch/defaults
 service=$net.1,$net.2
 
-# As during a roll-out that changes the format, the collected log is mixed.
+# As during a rollout that changes the format, the collected log is mixed.
 start 1
 GOSSIP_LOG_FORMAT=json start_nodes 2
 eventually "node 1 turns ready" answers 1 /readyz 200

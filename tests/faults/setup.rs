@@ -12,7 +12,7 @@ pub const ABSENCES_TOMBSTONE_TTL: Duration = Duration::from_secs(4);
 /// `MAX_STORE_BYTES` in [`Setup::SmallMap`]. The clients' own keys take up to a third of it.
 pub const SMALL_MAP_BYTES: u64 = 1024 * 1024;
 
-/// `DNS_CACHE_TIME` in [`Setup::CachedDns`]: longer than a roll-out plus `READY_TIMEOUT`.
+/// `DNS_CACHE_TIME` in [`Setup::CachedDns`]: longer than a rollout plus `READY_TIMEOUT`.
 pub const DNS_CACHE_TIME: Duration = Duration::from_secs(18);
 
 /// Nodes keep running from one scenario to the next if both have the same setup.

@@ -22,7 +22,7 @@ mutation "a node is ready after a while though its peers refuse it" gossip/lifec
 mutation "serving pods that are out of reach hold nobody back" gossip/lifecycle/hold.rs \
     'if are_others_serving(members, now_ms) {' 'if false {' scenarios::serving_pods
 mutation "silent DNS holds nobody back" gossip/lifecycle/hold.rs 'if is_dns_silent(members) {' 'if false {' scenarios::serving_pods
-mutation "a stalled roll-out goes on after 15 minutes" gossip/lifecycle/hold.rs \
+mutation "a stalled rollout goes on after 15 minutes" gossip/lifecycle/hold.rs \
     ' || is_listed_as_starting(members) {' ' {' scenarios::unattended
 mutation "a look-up that finds nothing says that a node is alone" gossip/membership/group.rs \
     'members.discovery.lists_us() && members.all().is_empty()' 'members.all().is_empty()' scheduler::discovery

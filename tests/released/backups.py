@@ -1,6 +1,6 @@
 """A released binary and a new one take turns in one folder of backups. Each goes on with what the other has left there.
 
-Each command talks to a sidecar of the other binary, as it can during a roll-out.
+Each command talks to a sidecar of the other binary, as it can during a rollout.
 
 Usage: tests/released/backups.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "backups: N passed, N failed".
 """

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A roll-out of nodes that the old ones refuse, here since a gossip key is switched on in one step: it stalls at the first ones,
+# A rollout of nodes that the old ones refuse, here since a gossip key is switched on in one step: it stalls at the first ones,
 # the old nodes keep the map, and it can be undone.
 # Usage: tests/released/refused.sh OLD-BINARY NEW-BINARY
 # shellcheck source=tests/scripts/lib/nodes.sh

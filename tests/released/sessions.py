@@ -1,4 +1,4 @@
-"""During a roll-out, applications with the released session stores and with the new ones serve the same users.
+"""During a rollout, applications with the released session stores and with the new ones serve the same users.
 
 Usage: tests/released/sessions.py RELEASED-BINARY NEW-BINARY RELEASED-CLIENTS    Needs what tests/sessions/cases.py needs.
 The last line is the verdict: "sessions: N passed, N failed".

@@ -1,4 +1,4 @@
-"""During a roll-out, a released binary and a new one share a volume. Each holds the lock in turn, hangs, and hands the lock on.
+"""During a rollout, a released binary and a new one share a volume. Each holds the lock in turn, hangs, and hands the lock on.
 
 Usage: tests/released/sharing.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "sharing: N passed, N failed".
 """

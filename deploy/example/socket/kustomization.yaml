@@ -5,7 +5,7 @@
 #
 # Create the key first, as in ../kustomization.yaml.
 #
-# After the roll-out: kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/my-shop -c gossip-sidecar -- /gossip-sidecar check
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -1,5 +1,5 @@
 # The ready Service is headless too, and lists only ready pods. A new pod waits until it has copied the map from one of them, so a
-# roll-out stalls instead of deleting the last pod that has the map.
+# rollout stalls instead of deleting the last pod that has the map.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,7 +1,7 @@
 # Asks the scheduler to put the group's pods on different nodes, so that a node's death does not take every copy of the map. This is
 # only a preference, so no pod ever stays Pending for it.
 #
-# With matchLabelKeys, only the pods of one ReplicaSet count. Otherwise a roll-out's new pods would flee from the nodes of the old ones,
+# With matchLabelKeys, only the pods of one ReplicaSet count. Otherwise a rollout's new pods would flee from the nodes of the old ones,
 # and so crowd the other nodes, or leave a ReadWriteOnce volume behind. A StatefulSet's pods lack that label, so Kubernetes ignores the
 # key, and counts the whole group. That suits them, since each old pod is gone before its replacement is placed.
 #

@@ -5,7 +5,7 @@
 #     - ../gossip-sidecar/deploy/sidecar
 #     - ../gossip-sidecar/deploy/snapshots/claim
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # For a Deployment `shop`, this component adds the PersistentVolumeClaim shop-gossip, of the default storage class. One pod writes
 # to the volume, and another takes over when that pod stops. The claim is ReadWriteOnce, so all pods must run on one node: see
@@ -14,7 +14,7 @@
 # Common problems
 #   `check` reports snapshot_failing: a new volume often belongs to root, and the sidecar does not run as root. Add ../../fs-group.
 #   It is a separate component, since fsGroup also changes the group that owns your application's volumes.
-#   Add it before the first roll-out: the kubelet does not apply fsGroup to a `local` volume that an older pod still has mounted. If
+#   Add it before the first rollout: the kubelet does not apply fsGroup to a `local` volume that an older pod still has mounted. If
 #   pods are already running, `chown 65532` the volume's folder on the node instead, and then run `kubectl rollout restart`. The map
 #   survives this repair.
 #   `kubectl delete -k` deletes the claim. Most storage classes then delete the volume, and the map is lost.

@@ -2,7 +2,7 @@
 # nodes. List it after ../../one-per-node, which only a DaemonSet does without. First make the folders:
 # docs/INSTALL.md#two-or-three-nodes. A running site that changes to it from deploy/snapshots keeps its map.
 #
-# After the roll-out: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
+# After the rollout: kubectl exec deployment/NAME -c gossip-sidecar -- /gossip-sidecar check
 #
 # Every node must have a pod. A node without one keeps an old file, or none, and the map could start from that file.
 apiVersion: kustomize.config.k8s.io/v1alpha1

@@ -129,7 +129,7 @@ def the_manual_for_a_whole_application_in_another_domain(group):
     group.case.note(f"DNS lists {len(listed)} of the new pods as the Job is created")
 
     missing = acknowledged.items() - back_up(group).items()
-    group.check(not missing, f"a backup straight after the roll-out has all {len(acknowledged)} writes", sorted(missing)[:5])
+    group.check(not missing, f"a backup straight after the rollout has all {len(acknowledged)} writes", sorted(missing)[:5])
 
     group.check_health("both Deployments have rolled")
     check_database(group, database)

@@ -42,8 +42,8 @@ def behind_the_cache(group, what, change):
     group.check_health(what)
 
 
-@case("roll-out-of-1", 1, ci=True, dns_cache=True)
-@case("roll-out-of-3", 3, ci=True, dns_cache=True)
+@case("rollout-of-1", 1, ci=True, dns_cache=True)
+@case("rollout-of-3", 3, ci=True, dns_cache=True)
 def roll_out_and_undo(group, replicas):
     group.set_replicas(replicas)
     group.install()
@@ -52,7 +52,7 @@ def roll_out_and_undo(group, replicas):
         group.roll_out()
         group.undo()
 
-    behind_the_cache(group, "a roll-out and its undo", change)
+    behind_the_cache(group, "a rollout and its undo", change)
 
 
 @case("scale-in", ci=True, dns_cache=True)
@@ -110,7 +110,7 @@ def roll_out_another_kind(group, workload):
     group.write("kustomization.yaml", {"resources": [f"../gossip-sidecar/deploy/example/{kind}"], "patches": patches})
     group.install_and_await_listing()
 
-    behind_the_cache(group, "a roll-out", group.roll_out)
+    behind_the_cache(group, "a rollout", group.roll_out)
 
 
 @case("equal-names", dns_cache=True)
@@ -125,7 +125,7 @@ def equal_names_in_two_namespaces(group):
     def live(one):
         one.set_replicas(2)
         one.install()
-        behind_the_cache(one, f"a roll-out in {one.namespace}", one.roll_out)
+        behind_the_cache(one, f"a rollout in {one.namespace}", one.roll_out)
 
     side_by_side(live, groups)
 
@@ -133,7 +133,7 @@ def equal_names_in_two_namespaces(group):
         one.check_writes(f"in the end, in {one.namespace}")
 
 
-@case("ready-after-roll-out", dns_cache=True)
+@case("ready-after-rollout", dns_cache=True)
 def confirmed_writes_while_dns_lists_drained_pods_as_ready(group):
     group.start_new_pods_at_once()
     group.install_and_await_listing()
@@ -143,11 +143,11 @@ def confirmed_writes_while_dns_lists_drained_pods_as_ready(group):
         old_pods = ready_addresses(group)
         group.roll_out()
 
-        refusals = group.failures_of("put", "after", "roll-out", "--replicas", "ready")
+        refusals = group.failures_of("put", "after", "rollout", "--replicas", "ready")
         group.check(not refusals, f"replicas=ready succeeds in each of {len(group.pods())} new pods", refusals)
 
         if drained := old_pods & group.listed_as_ready() & group.dns_answer().addresses:
             break
 
     group.check(drained, f"meanwhile both Services listed {len(drained)} pods that had drained", "the cache was never met")
-    group.check_health("a roll-out")
+    group.check_health("a rollout")

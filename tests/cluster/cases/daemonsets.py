@@ -1,4 +1,4 @@
-"""A DaemonSet has the ready Service: its blocked roll-out keeps the map, and at that price it waits for DNS."""
+"""A DaemonSet has the ready Service: its blocked rollout keeps the map, and at that price it waits for DNS."""
 
 import writes
 from case import case

@@ -122,7 +122,7 @@ def the_manual_does_no_harm(group, install):
     group.check_health("all pods were deleted at once")
 
 
-@case("check-after-roll-out", dns_cache=True)
+@case("check-after-rollout", dns_cache=True)
 def old_pods_that_still_answer_do_not_stand_in_for_the_new(group):
     group.start_new_pods_at_once()
     group.edit(lambda _, pod: pod["containers"][0].update(lifecycle={"preStop": {"sleep": {"seconds": 20}}}))

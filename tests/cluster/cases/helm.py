@@ -140,7 +140,7 @@ def the_pages_upgrades_for_a_release_without_a_key(group):
         group.check_health(step.split()[-1])
         has_policy.append(bool(group.policies()))
 
-    group.check(has_policy == [True] * 4 + [False], "the policy goes only after the last roll-out", has_policy)
+    group.check(has_policy == [True] * 4 + [False], "the policy goes only after the last rollout", has_policy)
     stats = group.sidecar("stats").splitlines()
     group.check("nPlainSyncs=0" in stats, "the last pods have had only encrypted exchanges", stats)
 
@@ -233,7 +233,7 @@ def another_namespace_an_assigned_user_and_a_budget_of_their_own(group):
 
 
 def move(group, when, steps):
-    """Runs the page's steps, after which the group must be whole, and fit for a roll-out."""
+    """Runs the page's steps, after which the group must be whole, and fit for a rollout."""
     add_values(group, {"gossip-sidecar": {"group": "my-shop"}})
     group.shell(block("docs/internals/CHART.md", steps))
 
@@ -308,7 +308,7 @@ def another_kind_with_token_and_defaults(group, kind):
     found = group.sidecar("get", "flags/new-shop")
     group.check(found == "on", "the default is read through the socket, with the token", found)
     if kind == "StatefulSet":
-        group.check(group.sidecar("get", "kept") == "yes", "the map has survived a roll-out")
+        group.check(group.sidecar("get", "kept") == "yes", "the map has survived a rollout")
         check_change_arrives(group, *group.pods()[:2], key="nginx/allow.conf")
 
     name = group.pods()[0]["metadata"]["name"]

@@ -55,7 +55,7 @@ def the_steps_for_a_lone_deployment_file(group):
 
     paste_steps(group, "my-shop")
     group.roll_out()
-    group.check_health("the manual's steps, and a roll-out")
+    group.check_health("the manual's steps, and a rollout")
 
     stats = group.sidecar("stats").splitlines()
     group.check("nPlainSyncs=0" in stats, "every exchange was encrypted", stats)

@@ -25,7 +25,7 @@ def the_complete_manifest_in_a_restricted_namespace(group):
     group.shell(f"cd {group.repository}\n" + commands_in_head("k8s-deploy.yaml"))
     group.set_landmark()
     group.roll_out()
-    group.check_health("a roll-out")
+    group.check_health("a rollout")
 
 
 @case("chart")
@@ -69,7 +69,7 @@ def injection_by_label(group):
     group.install_and_await_listing()
 
     group.roll_out()
-    group.check_health("a roll-out")
+    group.check_health("a rollout")
 
 
 @case("own-namespace", ci=True)

@@ -114,8 +114,8 @@ def confirmed_writes_while_the_group_changes(group):
     check_writes_during(group, "scaling", lambda: group.scale(5), lambda: group.scale(3))
     check_nothing_is_pending(group, "scaling")
 
-    check_writes_during(group, "a roll-out", group.roll_out)
-    check_nothing_is_pending(group, "a roll-out")
+    check_writes_during(group, "a rollout", group.roll_out)
+    check_nothing_is_pending(group, "a rollout")
 
     group.check_health("in the end")
     check_drains(group)

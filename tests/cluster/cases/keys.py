@@ -29,13 +29,13 @@ def the_manuals_cure_for_a_deleted_secret(group):
 
     group.kubectl("delete", "secret", "my-shop-gossip")
     group.kubectl("rollout", "restart", group.workload)
-    until("the roll-out to stall for lack of the Secret", new_pod_lacks_secret)
+    until("the rollout to stall for lack of the Secret", new_pod_lacks_secret)
 
     group.paste(block("docs/PROBLEMS.md", "kubectl create secret"))
     group.await_roll_out()
 
     remaining = old_pods & {pod["metadata"]["name"] for pod in group.pods()}
-    group.check(not remaining, "the roll-out has replaced every pod", remaining)
+    group.check(not remaining, "the rollout has replaced every pod", remaining)
 
     # Such a pod loses writes only if it is unlucky, so the writes alone would often hide a wrong cure.
     too_early = [name for name in old_pods if stopped_with_old_key(group, name)]
@@ -67,4 +67,4 @@ def the_manuals_rotation_of_a_key_without_a_final_newline(group):
 
     group.paste(clean_up)
     group.roll_out()
-    group.check_health("a roll-out with the new key")
+    group.check_health("a rollout with the new key")

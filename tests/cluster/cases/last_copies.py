@@ -32,14 +32,14 @@ def install_on_one_node(group, replicas):
 
 
 def undo_at_once(group):
-    """Undoes a roll-out as soon as it stops a pod, while DNS still lists the pods from before."""
+    """Undoes a rollout as soon as it stops a pod, while DNS still lists the pods from before."""
     deadline = time.monotonic() + UNDO_WITHIN_SECS
 
     def has_begun():
         return any(map(is_terminating, group.pods())) or time.monotonic() > deadline - 1
 
     group.kubectl("rollout", "restart", group.workload)
-    until("the roll-out to stop a pod", has_begun)
+    until("the rollout to stop a pod", has_begun)
     group.undo()
 
 
@@ -67,11 +67,11 @@ def every_pod_is_replaced(group, replicas):
         install_on_one_node(group, replicas)
 
     group.await_listing()
-    with keeping_the_map(group, "a roll-out"):
+    with keeping_the_map(group, "a rollout"):
         group.roll_out()
 
     await_fresh_answer(group)
-    with keeping_the_map(group, "a roll-out and its undo"):
+    with keeping_the_map(group, "a rollout and its undo"):
         undo_at_once(group)
 
     group.await_listing()

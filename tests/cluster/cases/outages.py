@@ -10,7 +10,7 @@ from group import Group, addresses, sidecar_age_secs
 from stalls import await_stall, check_replaced, check_roll_out_goes_on, check_serving
 from waits import side_by_side, until
 
-# How long a Job runs beside a stalled roll-out: longer than any wait of its sidecar for the map.
+# How long a Job runs beside a stalled rollout: longer than any wait of its sidecar for the map.
 JOB_SECS = 60
 
 # By how much two first starts may differ: the look-ups of a starting pod, and the pods themselves, do not come at the same moment.

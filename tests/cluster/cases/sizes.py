@@ -1,4 +1,4 @@
-"""The memory limit decides the map's size. A higher limit makes room, and a roll-out to one that is too low stalls and loses nothing."""
+"""The memory limit decides the map's size. A higher limit makes room, and a rollout to one that is too low stalls and loses nothing."""
 
 import json
 
@@ -118,7 +118,7 @@ def a_limit_that_is_too_low_loses_nothing(group):
     keys = ballast.grow(group, 14)
 
     group.customize(patches=[])
-    check_stall(group, "a roll-out to 32Mi", keys)
+    check_stall(group, "a rollout to 32Mi", keys)
 
     group.customize(patches=[limit_patch("64Mi")])
     group.apply()
@@ -126,7 +126,7 @@ def a_limit_that_is_too_low_loses_nothing(group):
 
     shrink_one_after_the_other(group)
     group.customize(patches=[])
-    old_pods = check_stall(group, "a roll-out after a shrink in place", keys)
+    old_pods = check_stall(group, "a rollout after a shrink in place", keys)
 
     group.customize(patches=[limit_patch("48Mi")])
     group.apply()

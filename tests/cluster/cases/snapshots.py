@@ -18,7 +18,7 @@ SAFE_AGE_SECS = 2
 # A pod that has run for longer could owe its file to the periodic snapshot.
 SNAPSHOT_INTERVAL_SECS = 30
 
-# On a busy machine, a roll-out can outlast that interval.
+# On a busy machine, a rollout can outlast that interval.
 MAX_TRIES = 4
 
 SIDECAR_GID = 65532

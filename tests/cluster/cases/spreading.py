@@ -43,7 +43,7 @@ def occupy(group, node):
 
 def check_roll_out_spreads(group):
     group.roll_out()
-    check_spread(group, group.rack.nodes, 2, "a roll-out from one node")
+    check_spread(group, group.rack.nodes, 2, "a rollout from one node")
 
 
 @case("spread", ci=True, nodes=2)

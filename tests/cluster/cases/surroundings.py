@@ -119,7 +119,7 @@ def a_roll_out_in_a_mesh(group, annotations):
     group.install()
 
     group.roll_out()
-    group.check_health("a roll-out")
+    group.check_health("a rollout")
 
 
 @case("mesh-slow-init")
@@ -250,7 +250,7 @@ def a_guaranteed_pod_under_a_quota(group):
     group.check(classes == {"Guaranteed"}, "with the cure the pods are Guaranteed", classes)
 
     group.roll_out()
-    group.check_health("a roll-out")
+    group.check_health("a rollout")
 
 
 @case("openshift")

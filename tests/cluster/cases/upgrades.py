@@ -1,4 +1,4 @@
-"""A group that has followed the pages of the last release upgrades in one roll-out, and goes back."""
+"""A group that has followed the pages of the last release upgrades in one rollout, and goes back."""
 
 from case import case
 from cases.installations import inject
@@ -36,7 +36,7 @@ def install_and_upgrade(group, *flags):
 
     check_version(group, VERSION)
     group.check_health("upgraded")
-    group.check(revisions(group) == before + 1, "the upgrade has taken one roll-out", revisions(group))
+    group.check(revisions(group) == before + 1, "the upgrade has taken one rollout", revisions(group))
 
 
 def upgrade_and_apply_release_again(group):

@@ -38,7 +38,7 @@ fn a_degraded_group_scales_and_rolls_without_waiting() {
             pod
         };
 
-        // The caches of both Services list the old pods throughout the roll-out.
+        // The caches of both Services list the old pods throughout the rollout.
         simulator.run_for(2 * CACHE_US);
         let old_pods = [first, start(&mut simulator), start(&mut simulator)];
         simulator.run_for(2 * CACHE_US);

@@ -1,4 +1,4 @@
-//! Roll-outs that are quicker than the DNS cache, and two groups with the same cluster name that
+//! Rollouts that are quicker than the DNS cache, and two groups with the same cluster name that
 //! meet through a reused address.
 
 use super::{SECOND_US, Tally, add_counts, swarm, swarm_from_env};
@@ -12,7 +12,7 @@ const CACHE_US: u64 = 30 * SECOND_US;
 const DRAIN_US: u64 = 5 * SECOND_US;
 const STEP_US: u64 = SECOND_US / 10;
 
-/// The order in which a roll-out replaces a pod.
+/// The order in which a rollout replaces a pod.
 #[derive(Clone, Copy, PartialEq)]
 enum Strategy {
     /// Like a Deployment.
@@ -174,14 +174,14 @@ fn quick_roll_outs(seed: u64, tally: &mut Tally) {
 
 #[test]
 fn quick_roll_outs_lose_nothing() {
-    let tally = swarm("roll-outs", seeds(200), quick_roll_outs);
+    let tally = swarm("rollouts", seeds(200), quick_roll_outs);
     assert!(tally.values().all(|&count| count > 0), "{tally:?}");
 }
 
 #[test]
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_quick_roll_outs_loses_nothing() {
-    swarm_from_env("roll-outs", quick_roll_outs);
+    swarm_from_env("rollouts", quick_roll_outs);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Roll-outs, drains and boots in which the last copy of the map is at stake, while Jobs visit the
+//! Rollouts, drains and boots in which the last copy of the map is at stake, while Jobs visit the
 //! group and volumes answer late. A loss must show in every pod, and a whole group must show none.
 
 use super::drain::default_drain_timeout_us;
@@ -24,7 +24,7 @@ const LATEST_REPLACEMENT_US: u64 = 20 * SECOND_US;
 /// The order in which pods are replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Replacement {
-    /// A Deployment's roll-out ends each old pod once a new one is ready.
+    /// A Deployment's rollout ends each old pod once a new one is ready.
     RollOut,
     /// A drain evicts one pod at a time, and waits for its replacement.
     Drain,

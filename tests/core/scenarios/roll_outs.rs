@@ -1,4 +1,4 @@
-//! Roll-outs of pods that the old pods refuse. The new pods never become ready, so the roll-out
+//! Rollouts of pods that the old pods refuse. The new pods never become ready, so the rollout
 //! stalls before any old pod is ended, and nothing is lost.
 
 use super::SECOND_US;

@@ -1,4 +1,4 @@
-//! Pods that keep tombstones for different times, as in a roll-out that changes `TOMBSTONE_TTL`.
+//! Pods that keep tombstones for different times, as in a rollout that changes `TOMBSTONE_TTL`.
 
 use super::{HOUR_MS, MINUTE_MS, SECOND_US};
 use crate::simulator::addresses::to_address;

@@ -1,4 +1,4 @@
-//! Roll-outs that nobody watches. They follow one another faster than DNS caches expire, new pods
+//! Rollouts that nobody watches. They follow one another faster than DNS caches expire, new pods
 //! get the addresses of pods that have just ended, and a fault may last for hours.
 
 use super::serving_pods::{CACHE_US, DRAIN_US, MINUTE_US, serving, settings, time_to_ready_us};
@@ -134,14 +134,14 @@ fn unattended_roll_outs(seed: u64, tally: &mut Tally) {
 
 #[test]
 fn unattended_roll_outs_keep_the_map_and_complete() {
-    let tally = swarm("unattended roll-outs", seeds(sized(120, 240)), unattended_roll_outs);
+    let tally = swarm("unattended rollouts", seeds(sized(120, 240)), unattended_roll_outs);
     assert!(tally.values().all(|&count| count > 0), "{tally:?}");
 }
 
 #[test]
 #[ignore = "run by ./test.sh swarm"]
 fn a_swarm_of_unattended_roll_outs_keeps_the_map_and_completes() {
-    swarm_from_env("unattended roll-outs", unattended_roll_outs);
+    swarm_from_env("unattended rollouts", unattended_roll_outs);
 }
 
 /// The ready Service is from a moment at which only the first of two pods was ready. So only the

@@ -1,7 +1,7 @@
 //! Trouble: the random events that pods go through in a real cluster. They are replaced, killed,
 //! frozen and cut off, one after the other and several at once.
 //!
-//! Unlike [chaos](super::chaos), trouble includes orderly roll-outs, and its outages end by
+//! Unlike [chaos](super::chaos), trouble includes orderly rollouts, and its outages end by
 //! themselves.
 
 use super::faults::MAX_DOWN_US;
@@ -96,7 +96,7 @@ impl Simulator {
         self.roll(&nodes, drain_us);
     }
 
-    /// Replaces nodes as a roll-out does: they drain while new ones start.
+    /// Replaces nodes as a rollout does: they drain while new ones start.
     fn roll(&mut self, leaving: &[usize], drain_us: u64) {
         for &node in leaving {
             self.drain(node, drain_us);

@@ -32,12 +32,9 @@ pub const DISTANT_JOINS: Scenario = scenario(
 )
 .with(Setup::CachedDns);
 
-pub const ROLL_OUTS: Scenario = scenario(
-    "dns-cache",
-    "a roll-out, a scale-in and its undo behind one cached answer",
-    roll_outs,
-)
-.with(Setup::CachedDns);
+pub const ROLL_OUTS: Scenario =
+    scenario("dns-cache", "a rollout, a scale-in and its undo behind one cached answer", roll_outs)
+        .with(Setup::CachedDns);
 
 fn roll_outs(run: &mut Run) -> Result<Proof, Unfinished> {
     let (old, mut spare) = scale_in(run, REPLICAS)?;

@@ -298,7 +298,7 @@ fn host_the_advised_conversion_of_a_dotenv_file_keeps_its_values() {
 
 #[test]
 fn definitions_for_flagd_get_one_warning_that_names_the_recipe() {
-    const RECIPE: &str = "examples/README.md#a-percentage-roll-out";
+    const RECIPE: &str = "examples/README.md#a-percentage-rollout";
 
     let node = Node::alone(&[]);
     let warnings_for = |input: &Value| {

@@ -258,7 +258,7 @@ fn read_members(
         Ok(record) => {
             if has_flagd_definition(&record.value) {
                 let warning = "the input has flag definitions for flagd, which the sidecar stores \
-                    as text and does not evaluate; see examples/README.md#a-percentage-roll-out, \
+                    as text and does not evaluate; see examples/README.md#a-percentage-rollout, \
                     or import plain values";
                 visit(value, Extracted::Warning(warning.into()))?;
             } else if has_wrapper(value) {

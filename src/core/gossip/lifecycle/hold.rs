@@ -3,7 +3,7 @@
 //!
 //! A timeout cannot tell dead pods from unreachable ones, but Kubernetes can, and says so in the
 //! Service of `READY_DNS_NAME`. Waiting costs nothing while other pods serve, whereas becoming
-//! ready would make the roll-out terminate those pods. So the wait has no limit, unless the lists
+//! ready would make the rollout terminate those pods. So the wait has no limit, unless the lists
 //! in DNS seem *frozen*, as they are while the API server is down. They may then name pods that no
 //! longer exist. Lists that show this very pod as starting are not frozen.
 
@@ -151,7 +151,7 @@ fn is_dns_silent(members: &Members) -> bool {
 
 /// Whether `READY_DNS_NAME` lists another pod whose keys this node may yet get.
 fn are_others_serving(members: &Members, now_ms: u64) -> bool {
-    // In a roll-out the list names pods that have left. If a peer is degraded, the keys of those
+    // In a rollout the list names pods that have left. If a peer is degraded, the keys of those
     // pods count as taken over by the degraded group.
     let has_degraded_peer = Degraded::of_peers(members, now_ms).is_some();
     let is_taken_over = |pod: &Member| has_degraded_peer && members.has_left(pod, now_ms);

@@ -68,7 +68,7 @@ impl TombstoneTtls {
         now_ms: u64,
     ) -> Option<TtlSource> {
         // A listed pod that has never answered may be as old as the pods that have drained. So it
-        // is assumed to have their TTL. Otherwise a roll-out that shortens the TTL while that pod
+        // is assumed to have their TTL. Otherwise a rollout that shortens the TTL while that pod
         // is away would bring deleted keys back.
         let is_unknown =
             |pod: &&Member| pod.is_listed() && pod.process().is_none() && !pod.is_draining();

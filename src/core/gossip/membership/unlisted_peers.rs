@@ -7,7 +7,7 @@
 //! Pods that meet in a [join](super::join) are members at once. Any other unlisted peer is called
 //! only if DNS is evidently out of date.
 //!
-//! A cached DNS answer can be older than a whole roll-out, so pods that have met keep calling each
+//! A cached DNS answer can be older than a whole rollout, so pods that have met keep calling each
 //! other for a limited time. Further contact does not prolong that time: staging and production
 //! often share a `CLUSTER` name, and one reused address must not join the two groups for good.
 

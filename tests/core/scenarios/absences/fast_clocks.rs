@@ -49,7 +49,7 @@ impl Group<'_> {
             if self.happens("a restart after a fast clock", 2) {
                 self.restart_present();
             }
-            if self.happens("a roll-out after a fast clock", 2) {
+            if self.happens("a rollout after a fast clock", 2) {
                 self.roll_out();
             }
         }

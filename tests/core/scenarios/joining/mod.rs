@@ -65,7 +65,7 @@ fn roll_out(group: &mut Group) {
     let old = group.ready.clone();
     let surge = group.draw.usize(1..=old.len());
     let stops_one_first = old.len() > 2 && group.draw.bool();
-    group.count("roll-outs", true);
+    group.count("rollouts", true);
 
     for batch in old.chunks(surge) {
         let (before, after) = batch.split_at(usize::from(stops_one_first));

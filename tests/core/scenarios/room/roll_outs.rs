@@ -1,4 +1,4 @@
-//! Roll-outs to a shorter `TOMBSTONE_TTL`, and to a smaller map.
+//! Rollouts to a shorter `TOMBSTONE_TTL`, and to a smaller map.
 
 use super::volumes::SETTLES_WITHIN_MS;
 use super::{ENTRY_BYTES, Group, SECOND_US, SHORT_TTL_MS, add_counts};
@@ -23,9 +23,9 @@ impl Group<'_> {
         self.maybe_fill_volumes();
 
         let has_bystander = self.pods.len() > 2;
-        if has_bystander && self.happens("an old pod that is cut off before a roll-out", 3) {
+        if has_bystander && self.happens("an old pod that is cut off before a rollout", 3) {
             self.shorten_ttl_without_one_pod(&keys);
-        } else if has_bystander && self.happens("an old pod that vanishes in a roll-out", 2) {
+        } else if has_bystander && self.happens("an old pod that vanishes in a rollout", 2) {
             self.shorten_ttl_while_one_pod_vanishes(&keys);
         } else {
             self.delete(self.pods[0], &keys);
@@ -107,7 +107,7 @@ impl Group<'_> {
     }
 
     /// The map has grown under a larger limit, by values or by tombstones, and the limit is lowered
-    /// again. The roll-out must stall if the values do not fit, and otherwise keep them all.
+    /// again. The rollout must stall if the values do not fit, and otherwise keep them all.
     pub(super) fn roll_back(&mut self) {
         let larger = Limits { max_store_bytes: 3 * self.quota, tombstone_ttl_ms: 3_600_000 };
         self.roll_out(larger);
@@ -157,7 +157,7 @@ impl Group<'_> {
             store.resize(Capacity { bytes: self.quota, ..store.capacity() });
             assert!(store.exceeds_ceiling());
         }
-        add_counts(self.tally, [("a roll-out after a shrink in place", 1)]);
+        add_counts(self.tally, [("a rollout after a shrink in place", 1)]);
 
         self.stall_until_deleted(self.usual_limits(), &keys);
         self.check_room_returns();

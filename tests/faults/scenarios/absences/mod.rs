@@ -405,7 +405,7 @@ fn roll_out(pods: &mut Deployment) -> Result<(), String> {
         pods.remove(&[old])?;
     }
 
-    pods.happened("roll-out during an absence");
+    pods.happened("rollout during an absence");
     Ok(())
 }
 

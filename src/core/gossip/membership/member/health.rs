@@ -9,7 +9,7 @@ use crate::core::wire::Refusal;
 const DEAD_AFTER_FAILURES: u32 = 3;
 
 /// How long an address must fail, or be missing from DNS, before that counts as lasting. DNS lags
-/// behind every roll-out, so shorter periods are normal.
+/// behind every rollout, so shorter periods are normal.
 pub const SETTLED_MS: u64 = 10_000;
 
 #[derive(Default)]
