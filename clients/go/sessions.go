@@ -109,7 +109,7 @@ func (s *Sessions) Load(ctx context.Context, id string) (*Session, error) {
 	found, err := s.Client.GetMany(ctx, keys.all())
 	if visitor := visitorIn(found, keys); visitor != nil {
 		// In a full map the visitor stays new.
-		if err := bear(s.makeOrdinary(keys, *visitor), http.StatusInsufficientStorage); err != nil {
+		if err := tolerate(s.makeOrdinary(keys, *visitor), http.StatusInsufficientStorage); err != nil {
 			return nil, err
 		}
 		found, err = s.Client.GetMany(ctx, keys.all())
@@ -146,7 +146,7 @@ func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration
 	} else {
 		err = s.renewData(ctx, keys, wanted.age)
 	}
-	if bear(err, http.StatusPreconditionFailed) != nil {
+	if tolerate(err, http.StatusPreconditionFailed) != nil {
 		return err
 	}
 
@@ -158,12 +158,12 @@ func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration
 		err = s.renewMarkerIfDue(ctx, keys, found[keys.marker], wanted.age)
 	case visitorIn(found, keys) == nil:
 		// The write may have beaten the deletion of the data by a logout on another pod.
-		if _, err := s.Client.Delete(ctx, keys.data, &Options{IfMatch: "*"}); bear(err, http.StatusPreconditionFailed) != nil {
+		if _, err := s.Client.Delete(ctx, keys.data, &Options{IfMatch: "*"}); tolerate(err, http.StatusPreconditionFailed) != nil {
 			return err
 		}
 		return ErrSessionEnded
 	case isChanged:
-		err = bear(s.writeVisitor(ctx, keys, wanted, found[keys.visitor].ETag), http.StatusPreconditionFailed)
+		err = tolerate(s.writeVisitor(ctx, keys, wanted, found[keys.visitor].ETag), http.StatusPreconditionFailed)
 	}
 
 	if err == nil {
@@ -184,7 +184,7 @@ func (s *Sessions) LogOut(ctx context.Context, id string) error {
 	}
 
 	// A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
-	if _, err := s.Client.Put(ctx, keys.marker, "ended", &Options{TTL: longestTTL}); bear(err, http.StatusInsufficientStorage) != nil {
+	if _, err := s.Client.Put(ctx, keys.marker, "ended", &Options{TTL: longestTTL}); tolerate(err, http.StatusInsufficientStorage) != nil {
 		return err
 	}
 	return s.deleteUntilGone(ctx, keys.all())
@@ -288,7 +288,7 @@ func (s *Sessions) makeOrdinary(keys sessionKeys, visitor content) error {
 		return err
 	}
 	_, err := s.Client.Put(ctx, keys.data, visitor.text, &Options{TTL: visitor.age, IfAbsent: true})
-	if bear(err, http.StatusPreconditionFailed) != nil {
+	if tolerate(err, http.StatusPreconditionFailed) != nil {
 		return err
 	}
 
@@ -324,7 +324,7 @@ func (s *Sessions) renewMarkerIfDue(ctx context.Context, keys sessionKeys, marke
 	if err == nil {
 		_, err = s.Client.Put(ctx, keys.marker, "", &Options{TTL: s.markerTTL(age), IfMatch: marker.ETag})
 	}
-	return bear(err, http.StatusPreconditionFailed, http.StatusGatewayTimeout, http.StatusInsufficientStorage)
+	return tolerate(err, http.StatusPreconditionFailed, http.StatusGatewayTimeout, http.StatusInsufficientStorage)
 }
 
 // deleteUntilGone repeats, since a write on another pod can cross a deletion, and win. The next deletion fetches that write, and counts it.
@@ -344,10 +344,10 @@ func (s *Sessions) catchUp(ctx context.Context, replicas string, wait time.Durat
 	return err
 }
 
-// write bears a 504: the write is kept, and a pod that is out of reach is no reason to fail the request.
+// write tolerates a 504: the write is kept, and a pod that is out of reach is no reason to fail the request.
 func (s *Sessions) write(ctx context.Context, key, value string, ttl time.Duration, ifMatch string) error {
 	_, err := s.Client.Put(ctx, key, value, &Options{TTL: ttl, IfMatch: ifMatch, Replicas: "ready", Wait: writeWait})
-	return explainFullMap(bear(err, http.StatusGatewayTimeout))
+	return explainFullMap(tolerate(err, http.StatusGatewayTimeout))
 }
 
 // check finds a number that was meant as seconds, which Go takes for nanoseconds.
@@ -380,8 +380,8 @@ func storedNow(id string, stored content) *Session {
 	return &Session{ID: id, Data: json.RawMessage(stored.text), stored: stored.text, expiresAt: time.Now().Add(stored.age)}
 }
 
-// bear returns any error but a response with one of these statuses.
-func bear(err error, statuses ...int) error {
+// tolerate returns any error but a response with one of these statuses.
+func tolerate(err error, statuses ...int) error {
 	for _, status := range statuses {
 		if StatusOf(err) == status {
 			return nil

@@ -7,7 +7,7 @@ import expressSession from "express-session";
 import { checked } from "./client.mjs";
 import { holdAnswer, holdInSocket } from "./held-answer.mjs";
 import { DAY_MS, hashOf } from "./session-layout.mjs";
-import { SessionEnded, SessionKeys, WRITE_WAIT_MS, bear } from "./sessions.mjs";
+import { SessionEnded, SessionKeys, WRITE_WAIT_MS, tolerate } from "./sessions.mjs";
 
 // The map has only the hashes of ids. With this before it, a hash from `all` stands for its id in `destroy`.
 const LISTED = "listed:";
@@ -266,7 +266,7 @@ export class SessionStore extends expressSession.Store {
     const isPassportsLogout = isLogout && request.logout && request.user === null;
 
     if (isLogout) await this.#logOut(id);
-    else await this.#logOut(id, WRITE_WAIT_MS).catch(bear(504));
+    else await this.#logOut(id, WRITE_WAIT_MS).catch(tolerate(504));
     this.generate(request);
     (isPassportsLogout ? this.#farewells : this.#logins).add(request.session);
   }

@@ -62,7 +62,7 @@ export class SessionKeys {
     const visitor = visitorIn(found, keys);
     if (visitor) {
       // In a full map the visitor stays new.
-      await this.#makeOrdinary(keys, visitor).catch(bear(507));
+      await this.#makeOrdinary(keys, visitor).catch(tolerate(507));
       found = await this.#read(keys);
     }
 
@@ -92,11 +92,11 @@ export class SessionKeys {
     }
 
     if (isChanged) {
-      await this.#write(keys.data, content.text, content.age, "*").catch(bear(412));
+      await this.#write(keys.data, content.text, content.age, "*").catch(tolerate(412));
     } else {
       // A mere renewal keeps what another request has saved.
       const present = await this.#client.entry(keys.data);
-      if (present) await this.#write(keys.data, present.text, content.age, present.etag).catch(bear(412));
+      if (present) await this.#write(keys.data, present.text, content.age, present.etag).catch(tolerate(412));
     }
 
     const found = await this.#read(keys);
@@ -104,10 +104,10 @@ export class SessionKeys {
       await this.#renewMarkerIfDue(keys, found.get(keys.marker), content.age);
     } else if (!visitorIn(found, keys)) {
       // The write may have beaten the deletion of the data by a logout on another pod.
-      await this.#client.delete(keys.data, { ifMatch: "*" }).catch(bear(412));
+      await this.#client.delete(keys.data, { ifMatch: "*" }).catch(tolerate(412));
       throw new SessionEnded();
     } else if (isChanged) {
-      await this.#writeVisitor(keys, content, found.get(keys.visitor).etag).catch(bear(412));
+      await this.#writeVisitor(keys, content, found.get(keys.visitor).etag).catch(tolerate(412));
     }
     this.#stored.set(session, wanted);
   }
@@ -120,7 +120,7 @@ export class SessionKeys {
       await this.#deleteUntilGone(keysToDelete(found, keys), wait);
     } else if (isSigned) {
       // A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
-      await this.#client.put(keys.marker, "ended", { ttl: LONGEST_TTL_MS }).catch(bear(507));
+      await this.#client.put(keys.marker, "ended", { ttl: LONGEST_TTL_MS }).catch(tolerate(507));
       await this.#deleteUntilGone(Object.values(keys), wait);
     }
   }
@@ -193,7 +193,7 @@ export class SessionKeys {
     // The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
     const markerTtl = this.#layout.markerTtl(visitor.age);
     await this.#client.put(keys.marker, "", { ttl: markerTtl });
-    await this.#client.put(keys.data, visitor.text, { ttl: visitor.age, ifAbsent: true }).catch(bear(412));
+    await this.#client.put(keys.data, visitor.text, { ttl: visitor.age, ifAbsent: true }).catch(tolerate(412));
 
     // This request must not save before all pods have the data, or one of them could copy the first data over that save.
     await this.#write(keys.marker, "", markerTtl);
@@ -215,7 +215,7 @@ export class SessionKeys {
       await this.#catchUp("all", WRITE_WAIT_MS);
       await this.#client.put(keys.marker, "", { ttl: this.#layout.markerTtl(age), ifMatch: marker.etag });
     } catch (error) {
-      bear(412, 504, 507)(error);
+      tolerate(412, 504, 507)(error);
     }
   }
 
@@ -238,7 +238,7 @@ export class SessionKeys {
 
   /** After a 504 the write is kept, and a pod that is out of reach is no reason to fail the request. */
   async #write(key, value, ttl, ifMatch) {
-    await this.#client.put(key, value, { ttl, ifMatch, replicas: "ready", wait: WRITE_WAIT_MS }).catch(bear(504)).catch(explainFullMap);
+    await this.#client.put(key, value, { ttl, ifMatch, replicas: "ready", wait: WRITE_WAIT_MS }).catch(tolerate(504)).catch(explainFullMap);
   }
 }
 
@@ -305,7 +305,7 @@ function storedNow({ text, age }) {
 }
 
 /** For `catch`: lets any error pass but a response with one of these statuses. */
-export function bear(...statuses) {
+export function tolerate(...statuses) {
   return (error) => {
     if (!statuses.includes(error.status)) throw error;
   };

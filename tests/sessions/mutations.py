@@ -90,7 +90,7 @@ MUTATIONS = [
         ("Express", NODE, "sendsCookie && ", "false && "),
         ("gorilla", GO, "sessionIn(found, keys) == nil", "len(found) < 0"),
     ]),
-    Mutation("bearing a timeout", login_cases.a_timeout_fails_no_request_that_changes_nothing, "400 is not 200", [
+    Mutation("tolerating a timeout", login_cases.a_timeout_fails_no_request_that_changes_nothing, "400 is not 200", [
         ("Django", DJANGO, "not session.has_timed_out()", "True"),
     ]),
 ]

@@ -131,7 +131,7 @@ class Sessions:
         found = self._client.entries_of(keys)
         if visitor := visitor_in(found, keys):
             # In a full map the visitor stays new.
-            with _bearing(507):
+            with _tolerating(507):
                 self._make_ordinary(keys, visitor)
             found = self._client.entries_of(keys)
 
@@ -158,7 +158,7 @@ class Sessions:
                 raise SessionEnded
             return
 
-        with _bearing(412):
+        with _tolerating(412):
             if is_changed:
                 self._write(keys.data, content.text, content.age, if_match="*")
             elif present := self._client.entry(keys.data):
@@ -170,11 +170,11 @@ class Sessions:
             self._renew_marker_if_due(keys, found[keys.marker], content.age)
         elif not visitor_in(found, keys):
             # The write may have beaten the deletion of the data by a logout on another pod.
-            with _bearing(412):
+            with _tolerating(412):
                 self._client.delete(keys.data, if_match="*")
             raise SessionEnded
         elif is_changed:
-            with _bearing(412):
+            with _tolerating(412):
                 self._write_visitor(keys, content, if_match=found[keys.visitor].etag)
         session._stored = wanted
 
@@ -189,7 +189,7 @@ class Sessions:
             self._delete_until_gone(keys_to_delete(found, keys))
         elif self._is_signed(session_id):
             # A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
-            with _bearing(507):
+            with _tolerating(507):
                 self._client.put(keys.marker, "ended", ttl=LONGEST_TTL)
             self._delete_until_gone(keys)
 
@@ -245,7 +245,7 @@ class Sessions:
         # The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
         marker_ttl = self._layout.marker_ttl(visitor.age)
         self._client.put(keys.marker, "", ttl=marker_ttl)
-        with _bearing(412):
+        with _tolerating(412):
             self._client.put(keys.data, visitor.text, ttl=visitor.age, if_absent=True)
 
         # This request must not save before all pods have the data, or one of them could copy the first data over that save.
@@ -264,7 +264,7 @@ class Sessions:
             return
 
         # A logout that any pod knows of arrives first, and fails the precondition. After a failure, a later save tries again.
-        with _bearing(412, 504, 507):
+        with _tolerating(412, 504, 507):
             self._catch_up("all", wait=_WRITE_WAIT_S)
             self._client.put(keys.marker, "", ttl=self._layout.marker_ttl(age), if_match=marker.etag)
 
@@ -281,7 +281,7 @@ class Sessions:
 
     def _write(self, key: str, value: str, ttl: float, if_match: str | None = None) -> None:
         """After a 504 the write is kept, and a pod that is out of reach is no reason to fail the request."""
-        with _explaining_full_map(), _bearing(504):
+        with _explaining_full_map(), _tolerating(504):
             self._client.put(key, value, ttl=ttl, if_match=if_match, replicas="ready", wait=_WRITE_WAIT_S)
 
     def _is_signed(self, session_id: str) -> bool:
@@ -303,7 +303,7 @@ def _signed(random_part: str, secret: bytes) -> str:
 
 
 @contextmanager
-def _bearing(*statuses: int) -> Iterator[None]:
+def _tolerating(*statuses: int) -> Iterator[None]:
     try:
         yield
     except SidecarError as error:
