@@ -62,7 +62,7 @@ jobs:
       - run: sudo .ci/need qemu-user-static
       - run: docker run --name built --platform ${{ matrix.platform }} gossip-sidecar --version | grep -F ', ${{ matrix.processor }})'
       - run: docker cp built:/gossip-sidecar "$RUNNER_TEMP/gossip-sidecar"
-      - run: tests/scripts/smoke.sh "$RUNNER_TEMP/gossip-sidecar"
+      - run: tests/smoke/smoke.sh "$RUNNER_TEMP/gossip-sidecar"
 
   # .ci/run reaches no registry of npm, so it has only a stand-in for express-session.
   express:

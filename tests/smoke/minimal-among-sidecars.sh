@@ -2,8 +2,8 @@
 # gossip-sidecar-minimal does no harm to a group of sidecars. Nodes 1 and 2 are sidecars, and node 3 is the minimal one.
 # Usage: tests/smoke/minimal-among-sidecars.sh SIDECAR MINIMAL
 # shellcheck disable=SC2317 # `eventually` calls the functions
-# shellcheck source=tests/scripts/lib/nodes.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../scripts/lib/nodes.sh" minimal "${1:?usage: tests/smoke/minimal-among-sidecars.sh SIDECAR MINIMAL}"
+# shellcheck source=tests/smoke/nodes.sh
+source "$(dirname "${BASH_SOURCE[0]}")/nodes.sh" minimal "${1:?usage: tests/smoke/minimal-among-sidecars.sh SIDECAR MINIMAL}"
 minimal=$(realpath "$2")
 nodes=(1 2 3)
 export TOMBSTONE_TTL=8s

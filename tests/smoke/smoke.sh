@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # A quick check that a binary works at all: three nodes, curl and the command line. The details are in tests/node.
-# Usage: tests/scripts/smoke.sh BINARY [--minimal]    --minimal is for gossip-sidecar-minimal, which has only PUT and GET
-# shellcheck source=tests/scripts/lib/nodes.sh
-source "$(dirname "${BASH_SOURCE[0]}")/lib/nodes.sh" smoke "${1:?usage: tests/scripts/smoke.sh BINARY}"
+# Usage: tests/smoke/smoke.sh BINARY [--minimal]    --minimal is for gossip-sidecar-minimal, which has only PUT and GET
+# shellcheck source=tests/smoke/nodes.sh
+source "$(dirname "${BASH_SOURCE[0]}")/nodes.sh" smoke "${1:?usage: tests/smoke/smoke.sh BINARY}"
 nodes=(1 2 3)
 is_minimal=$([ "${2:-}" = --minimal ] && echo true || echo false)
 

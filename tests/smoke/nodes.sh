@@ -1,12 +1,12 @@
 # shellcheck shell=bash
 # Runs nodes of the real binary on this machine, each on its own loopback address. To be sourced with the name of the test
-# suite and the path of the binary. Sets what tests/scripts/lib/checks.sh sets, and:
+# suite and the path of the binary. Sets what tests/smoke/checks.sh sets, and:
 #   net       the first three bytes of all addresses: node N listens on $net.N, for HTTP on port 8081
 #   service   where nodes look for peers
-# shellcheck source=tests/scripts/lib/checks.sh
+# shellcheck source=tests/smoke/checks.sh
 source "$(dirname "${BASH_SOURCE[0]}")/checks.sh"
-# shellcheck source=tests/harness/environment.sh
-source "$(dirname "${BASH_SOURCE[0]}")/../../harness/environment.sh"
+# shellcheck source=tests/smoke/environment.sh
+source "$(dirname "${BASH_SOURCE[0]}")/environment.sh"
 
 # Random, so that two runs at the same time can use the same ports. A script that runs many tests at once gives each its own TEST_NET.
 net=${TEST_NET:-127.$((RANDOM % 200 + 20)).$((RANDOM % 250 + 1))}
