@@ -25,7 +25,7 @@ RANDOM=${SEED:-$RANDOM}
 
 install "$1" "$scratch/gossip-sidecar" || exit 1
 rustc --edition 2024 -O -C target-feature=+crt-static -C strip=symbols -o "$scratch/guest" "$here/guest/main.rs" || exit 1
-"${PYTHON:-python3}" -B "$here/../scripts/lib/pod.py" pod default 127.0.0.1 >"$scratch/manifest" || exit 1
+"${PYTHON:-python3}" -B "$here/../harness/pod_flags.py" pod default 127.0.0.1 >"$scratch/manifest" || exit 1
 
 # boot NAME ARGUMENT...: counts the guest's checks. The arguments are those of boot.sh.
 boot() {

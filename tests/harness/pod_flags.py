@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Prints what docker needs to run the sidecar of k8s-deploy.yaml as the kubelet would.
 
-Usage: tests/scripts/lib/pod.py NAME NAMESPACE IP    the flags of docker create, one a line
+Usage: tests/harness/pod_flags.py NAME NAMESPACE IP    the flags of docker create, one a line
 
 Whatever of security context, resources and environment it does not know is an error, so that nothing is left out unnoticed.
 """
@@ -12,7 +12,7 @@ import sys
 
 import yaml
 
-MANIFEST = pathlib.Path(__file__).parent / "../../../k8s-deploy.yaml"
+MANIFEST = pathlib.Path(__file__).parent / "../../k8s-deploy.yaml"
 UNITS = {"": 1, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30}
 
 
@@ -20,7 +20,7 @@ def take(mapping, *names):
     """The values of these names; there must be no other."""
     unknown = set(mapping) - set(names)
     if unknown:
-        sys.exit(f"pod.py: no docker flag is known for {', '.join(sorted(unknown))}")
+        sys.exit(f"pod_flags.py: no docker flag is known for {', '.join(sorted(unknown))}")
     return [mapping.get(name) for name in names]
 
 
