@@ -6,7 +6,7 @@ use crate::api::keys::Keys;
 use crate::api::preconditions::Preconditions;
 use crate::api::response::Response;
 use crate::core::duration::{parse_duration, unit_advice};
-use crate::core::store::Mark;
+use crate::core::store::Sentinel;
 use crate::core::wire::MAX_KEY_BYTES;
 use httparse::Header;
 use std::borrow::Cow;
@@ -327,7 +327,7 @@ pub fn checked_key(key: Cow<'_, str>, max_bytes: usize) -> Result<String, Respon
 /// for a write, and the protocol's limit for anything else.
 #[inline]
 fn check_key(key: &str, max_bytes: usize) -> Result<(), Response> {
-    if Mark::of_key(key.as_bytes()).is_some() {
+    if Sentinel::of_key(key.as_bytes()).is_some() {
         return Err(reserved_key(key));
     }
     if key.len() <= max_bytes { Ok(()) } else { Err(key_too_long(key.len(), max_bytes)) }

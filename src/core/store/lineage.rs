@@ -15,7 +15,7 @@ const RANDOM_BITS: u32 = 6;
 
 const HEX_DIGITS: usize = 12;
 
-/// The name of a map: when its first process started. Clocks may be wrong, so only equality tells
+/// Identifies a map by the start of its first process. Clocks may be wrong, so only equality tells
 /// whether two lineages are of one map.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Lineage(u64);

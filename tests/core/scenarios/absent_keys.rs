@@ -6,7 +6,7 @@ use crate::simulator::{Settings, Simulator, Trouble};
 use crate::support::seeds;
 use fastrand::Rng;
 use gossip_sidecar::internals::core::gossip::ReplicaCount::Ready;
-use gossip_sidecar::internals::core::store::{Mark, SHARDS, Store, cost_of};
+use gossip_sidecar::internals::core::store::{SHARDS, Sentinel, Store, cost_of};
 
 const KEY: &str = "login";
 const QUOTA: u64 = 32 * 1024;
@@ -93,8 +93,8 @@ fn junk_takes_no_room_and_every_node_hears_that_some_was_forgotten() {
     assert_eq!(fill(&mut flooded, "logins", 60_000), fill(&mut clean, "logins", 60_000));
 
     assert!(flooded.run_until_equal(30 * SECOND_US));
-    assert!(flooded.nodes.iter().all(|process| process.store.has_mark(Mark::Forgotten)));
-    assert!(clean.nodes.iter().all(|process| !process.store.has_mark(Mark::Forgotten)));
+    assert!(flooded.nodes.iter().all(|process| process.store.has_sentinel(Sentinel::Forgotten)));
+    assert!(clean.nodes.iter().all(|process| !process.store.has_sentinel(Sentinel::Forgotten)));
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! The deletion of absent keys: blind tombstones, their share, and the mark of a forgotten one.
+//! The deletion of absent keys: blind tombstones, their share, and the sentinel of a forgotten one.
 
 use super::{TTL_MS, bytes, roomy_store, store_with_quota};
 use crate::support::{NOW, WALL, assert_consistent, value};
 use gossip_sidecar::internals::core::store::{
-    Entry, Mark, Merged, Remembrance, Store, UNOBSERVED, Version, WallTime, cost_of,
+    Entry, Merged, Remembrance, Sentinel, Store, UNOBSERVED, Version, WallTime, cost_of,
 };
 
 const QUOTA: u64 = 100_000;
@@ -51,8 +51,8 @@ fn a_blind_tombstone_that_finds_a_value_outlasts_it() {
 
 #[test]
 fn the_share_is_a_sixteenth_whatever_else_the_map_holds() {
-    let mark_cost = cost_of(Mark::Forgotten.key().len(), 0, false);
-    let fitting = ((QUOTA / 16 - mark_cost) / cost_of(3, 0, false)) as usize;
+    let sentinel_cost = cost_of(Sentinel::Forgotten.key().len(), 0, false);
+    let fitting = ((QUOTA / 16 - sentinel_cost) / cost_of(3, 0, false)) as usize;
 
     for value_bytes in [0, QUOTA - cost_of(1, 40, false) + 40] {
         let mut store = store_with_quota(QUOTA);
@@ -86,11 +86,11 @@ fn a_store_that_peers_have_overfilled_keeps_its_room_for_them() {
     assert_eq!(store.merge(large, WALL), Merged::Taken);
 
     assert_eq!(flood(&mut store, "", WALL), 0);
-    assert!(store.has_mark(Mark::Forgotten));
+    assert!(store.has_sentinel(Sentinel::Forgotten));
 }
 
 #[test]
-fn the_mark_is_renewed_rarely_and_ends_with_its_ttl() {
+fn the_sentinel_is_renewed_rarely_and_ends_with_its_ttl() {
     let mut store = store_with_quota(QUOTA);
     flood(&mut store, "first/", WALL);
     let revision = store.revision();
@@ -101,21 +101,21 @@ fn the_mark_is_renewed_rarely_and_ends_with_its_ttl() {
     assert_eq!(store.revision(), revision + 1);
 
     store.purge_expired(WALL + TTL_MS + 1);
-    assert!(store.has_mark(Mark::Forgotten) && store.tombstones() == 1);
+    assert!(store.has_sentinel(Sentinel::Forgotten) && store.tombstones() == 1);
     store.purge_expired(WALL + TTL_MS / 2 + TTL_MS + 1);
-    assert!(!store.has_mark(Mark::Forgotten));
+    assert!(!store.has_sentinel(Sentinel::Forgotten));
 }
 
 #[test]
-fn a_value_under_the_key_of_the_mark_is_never_shown() {
+fn a_value_under_the_key_of_the_sentinel_is_never_shown() {
     let mut store = roomy_store();
-    let record = value(Mark::Forgotten.key(), peers_version(0), b"from an older pod");
+    let record = value(Sentinel::Forgotten.key(), peers_version(0), b"from an older pod");
     let item = record.item();
 
     assert_eq!(store.merge(record, WALL), Merged::Taken);
     assert_eq!(store.live(), 0);
     assert_eq!(
-        store.entry(Mark::Forgotten.key()).map(Entry::item),
+        store.entry(Sentinel::Forgotten.key()).map(Entry::item),
         Some(item),
         "the digests agree"
     );

@@ -203,7 +203,7 @@ fn once_the_share_of_absent_keys_is_full_a_delete_succeeds_but_is_not_remembered
 }
 
 #[test]
-fn no_client_can_name_the_key_of_a_mark() {
+fn no_client_can_name_the_key_of_a_sentinel() {
     let node = Node::alone(&[("MAX_STORE_BYTES", "1KiB")]);
     assert_eq!(node.request("DELETE", "/map/absent", b"").header("Remembered"), Some("false"));
     let digest = node.stats()["digest"].clone();

@@ -58,11 +58,10 @@ fn records_of(node: &Node, arguments: &[&str]) -> String {
     bare_records(&stdout_of(node, &[&["export"], arguments].concat()))
 }
 
-/// Removes the times of the writes, and the marks of an export's ends.
+/// Removes the times of the writes, and the boundary fields of an export.
 fn bare_records(export: &str) -> String {
-    let unmarked =
-        export.replace(r#","exportBegins":true"#, "").replace(r#","exportEnds":true"#, "");
-    let parts = unmarked.split(r#","modifiedMs":"#);
+    let bare = export.replace(r#","exportBegins":true"#, "").replace(r#","exportEnds":true"#, "");
+    let parts = bare.split(r#","modifiedMs":"#);
     parts.map(|part| part.trim_start_matches(|sign: char| sign.is_ascii_digit())).collect()
 }
 

@@ -164,7 +164,7 @@ fn every_pod_notes_an_empty_start_until_a_restore_even_after_a_rollout() {
     let second = addresses.start(1, &[("SERVICE_DNS_NAME", &addresses.list_of(&[0, 1]))]);
     assert!(notes_empty_start(&second));
 
-    // The map lacks none of its keys, so only the mark can tell of this restore.
+    // The map lacks none of its keys, so only the sentinel can tell of this restore.
     let backup = br#"{"key":"seeded","value":"v"}"#;
     let restore = run_with_input(&["restore", "--server", &second.http.to_string()], &[], backup);
     assert!(restore.status.success(), "{restore:?}");

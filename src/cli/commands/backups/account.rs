@@ -3,7 +3,7 @@
 use super::catalog::Catalog;
 use super::folder::{Condition, Folder};
 use super::inventory::Renamed;
-use super::name::{BackupName, Marker};
+use super::name::{BackupName, StatusFile};
 use crate::cli::output::print;
 
 /// In `--give-up`, this comes before the name of another group. A number must not mean a group, since
@@ -24,7 +24,7 @@ pub fn describe_held_backups(folder: &Folder<'_>, catalog: &Catalog<'_>) -> Vec<
         }));
     }
 
-    for backup in catalog.held().into_iter().filter(|it| catalog.has(it, Marker::Settled)) {
+    for backup in catalog.held().into_iter().filter(|it| catalog.has(it, StatusFile::Settled)) {
         let cure = give_up(backup);
         lines.push(format!(
             "{backup} stays for the values that were not restored: to let it go, {cure}"

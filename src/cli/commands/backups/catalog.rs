@@ -2,10 +2,18 @@
 //!
 //! All of it is a pure function of the names in the folder, the present map, the backups' labels, and
 //! which files are intact. A decision is a list of [`Step`]s, in an order that is safe to break off.
+//!
+//! The rare cases of a loss:
+//!
+//! - If an earlier lineage returns, both its last backup and that of the map in between stay held.
+//!   It may have come from an old snapshot, and nothing shows which keys it has.
+//! - A backup of 0.12.0 or earlier does not say whether a loss came before it. A gap in the numbers
+//!   before it then counts as one, unless other groups share the folder.
+//! - If a lost map's backup is damaged or cannot be read, the one before it is held too.
 
 use super::inventory::{Files, Inventory, Renamed};
 use super::label::Label;
-use super::name::{BackupName, Marker};
+use super::name::{BackupName, StatusFile};
 use crate::cli::commands::atomic_file::is_unfinished;
 use crate::core::store::Lineage;
 use std::collections::BTreeSet;
@@ -55,8 +63,8 @@ impl<'a> Catalog<'a> {
         Label { group: self.present_map.group.clone(), last_loss_after: self.last_loss_after() }
     }
 
-    pub fn has(&self, backup: &BackupName, marker: Marker) -> bool {
-        self.names.contains(&backup.with(marker))
+    pub fn has(&self, backup: &BackupName, status: StatusFile) -> bool {
+        self.names.contains(&backup.with(status))
     }
 
     /// Whether another map came after the backup at this index, even if that map's files are gone.
@@ -119,7 +127,7 @@ impl<'a> Catalog<'a> {
             }
 
             needs_substitute = !self.files.is_intact(backup);
-            if !self.has(backup, Marker::Settled) {
+            if !self.has(backup, StatusFile::Settled) {
                 found.push(backup);
             }
         }
@@ -130,7 +138,7 @@ impl<'a> Catalog<'a> {
     pub fn held(&self) -> Vec<&BackupName> {
         let of_lost_maps = self.of_lost_maps();
         let is_held = |backup: &&BackupName| {
-            of_lost_maps.contains(backup) || self.has(backup, Marker::Differs)
+            of_lost_maps.contains(backup) || self.has(backup, StatusFile::Differs)
         };
         self.backups().iter().filter(is_held).collect()
     }
@@ -161,8 +169,8 @@ impl<'a> Catalog<'a> {
         for backup in backups {
             steps.push(Step::Remove(backup.to_string()));
 
-            let markers = Marker::ALL.into_iter().filter(|marker| self.has(backup, *marker));
-            steps.extend(markers.map(|marker| Step::Remove(backup.with(marker))));
+            let files = StatusFile::ALL.into_iter().filter(|status| self.has(backup, *status));
+            steps.extend(files.map(|status| Step::Remove(backup.with(status))));
         }
         steps
     }
@@ -172,14 +180,14 @@ impl<'a> Catalog<'a> {
             let is_renamed = self.inventory.renamed.iter().any(|it| it.backup == backup);
             !is_renamed && !self.names.contains(&backup.to_string())
         };
-        is_unfinished(name) || Marker::backup_of(name).is_some_and(is_gone)
+        is_unfinished(name) || StatusFile::backup_of(name).is_some_and(is_gone)
     }
 
     /// Lets a held backup rotate like any other.
     pub fn give_up(&self, backup: &BackupName) -> Vec<Step> {
-        let mut steps = vec![Step::Create(backup.with(Marker::Settled))];
-        if self.has(backup, Marker::Differs) {
-            steps.push(Step::Remove(backup.with(Marker::Differs)));
+        let mut steps = vec![Step::Create(backup.with(StatusFile::Settled))];
+        if self.has(backup, StatusFile::Differs) {
+            steps.push(Step::Remove(backup.with(StatusFile::Differs)));
         }
         steps
     }
@@ -187,8 +195,9 @@ impl<'a> Catalog<'a> {
 
 /// Records that a backup was restored, and that a later one has the restored keys.
 pub fn settle(backup: &BackupName, has_other_values: bool) -> Vec<Step> {
-    let markers = has_other_values.then_some(Marker::Differs).into_iter().chain([Marker::Settled]);
-    markers.map(|marker| Step::Create(backup.with(marker))).collect()
+    let files =
+        has_other_values.then_some(StatusFile::Differs).into_iter().chain([StatusFile::Settled]);
+    files.map(|status| Step::Create(backup.with(status))).collect()
 }
 
 #[cfg(test)]

@@ -1,8 +1,11 @@
 //! Sorts the files of a folder: the backups of our group, those of other groups, and those that
 //! somebody has renamed. Any other file is the user's.
+//!
+//! No folder is refused for having another group's backups, since volumes are cloned and groups
+//! renamed.
 
 use super::label::Label;
-use super::name::{BackupName, Marker};
+use super::name::{BackupName, StatusFile};
 use crate::core::store::Lineage;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -45,7 +48,7 @@ impl Inventory {
         }
 
         let is_missing = |backup: &BackupName| !names.contains(&backup.to_string());
-        for name in names.iter().filter(|name| Marker::backup_of(name).is_none()) {
+        for name in names.iter().filter(|name| StatusFile::backup_of(name).is_none()) {
             if let Some(backup) = BackupName::within(name).filter(is_missing) {
                 inventory.renamed.push(Renamed { file_name: name.clone(), backup });
             }

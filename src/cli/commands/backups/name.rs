@@ -27,7 +27,7 @@ pub struct Checksum(pub u32);
 
 /// An empty file beside a backup, whose name is that of the backup with a suffix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Marker {
+pub enum StatusFile {
     /// The backup was restored or given up, so it does not count as that of a lost map.
     Settled,
     /// A restore has left keys alone for which the backup has other values.
@@ -95,8 +95,8 @@ impl BackupName {
         wanted == self.text || wanted.parse() == Ok(self.serial)
     }
 
-    pub fn with(&self, marker: Marker) -> String {
-        format!("{self}{}", marker.suffix())
+    pub fn with(&self, status: StatusFile) -> String {
+        format!("{self}{}", status.suffix())
     }
 }
 
@@ -115,12 +115,12 @@ impl fmt::Display for BackupName {
     }
 }
 
-impl Marker {
+impl StatusFile {
     pub const ALL: [Self; 2] = [Self::Settled, Self::Differs];
 
-    /// The backup beside which a file of this name is a marker.
+    /// The backup beside which a file of this name is a status file.
     pub fn backup_of(name: &str) -> Option<BackupName> {
-        Self::ALL.iter().find_map(|marker| BackupName::parse(name.strip_suffix(marker.suffix())?))
+        Self::ALL.iter().find_map(|status| BackupName::parse(name.strip_suffix(status.suffix())?))
     }
 
     fn suffix(self) -> &'static str {

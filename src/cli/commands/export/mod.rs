@@ -1,6 +1,6 @@
 //! `export`: prints the keys and values as NDJSON, or writes them to a file.
 
-pub mod marks;
+pub mod boundaries;
 pub mod reading;
 
 use self::reading::{Defaults, Export};

@@ -1,7 +1,7 @@
 //! Turns a sidecar's keys into the lines of an export, and finds out whether those are all. The
 //! commands `export` and `backup` decide where the lines go.
 
-use super::marks::{MarkingWriter, WriteLine};
+use super::boundaries::{BoundaryWriter, WriteLine};
 use crate::cli::client::{ApiClient, ClientResponse};
 use crate::cli::commands::map_state::{ExpiryClock, LACKS_KEYS, MapState};
 use crate::cli::commands::scan::{Reader, scan};
@@ -61,7 +61,7 @@ impl<'a> Export<'a> {
         write: WriteLine<'_>,
         incomplete: fn(&str) -> CommandError,
     ) -> CommandResult<Counts> {
-        let mut output = MarkingWriter::new(write);
+        let mut output = BoundaryWriter::new(write);
         let outcome = self.write_lines(prefix, defaults, &mut output).and_then(|counts| {
             let doubt = self.before.doubt_after_scan(self.client)?;
             doubt.map(incomplete).map_or(Ok(counts), Err)
@@ -75,7 +75,7 @@ impl<'a> Export<'a> {
         &self,
         prefix: &str,
         defaults: Defaults,
-        output: &mut MarkingWriter<'_>,
+        output: &mut BoundaryWriter<'_>,
     ) -> CommandResult<Counts> {
         let clock = self.map().clock;
         let reader = TimedReader { client: self.client, clock, last_read_at: Cell::default() };

@@ -9,7 +9,7 @@
 use super::wrappers::{WRAPPER_WARNING, has_wrapper};
 use crate::api::json_input::Json;
 use crate::cli::commands::backups::label::{GROUP_MEMBER, LOSS_MEMBER};
-use crate::cli::commands::export::marks::{FIRST_MARK, LAST_MARK};
+use crate::cli::commands::export::boundaries::{BEGIN_FIELD, END_FIELD};
 use crate::cli::error::CommandResult;
 use crate::core::store::Timestamp;
 use std::borrow::Cow;
@@ -34,8 +34,8 @@ const OWN_MEMBERS: [&str; 11] = [
     "expiresMs",
     "modifiedMs",
     "default",
-    FIRST_MARK,
-    LAST_MARK,
+    BEGIN_FIELD,
+    END_FIELD,
     GROUP_MEMBER,
     LOSS_MEMBER,
 ];
@@ -274,8 +274,8 @@ fn read_members(
 fn has_flagd_definition(value: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(value) else { return false };
 
-    let other_marks = [r#""defaultVariant""#, r#""ENABLED""#, r#""DISABLED""#];
-    text.contains(r#""variants""#) && other_marks.iter().any(|mark| text.contains(mark))
+    let other_signs = [r#""defaultVariant""#, r#""ENABLED""#, r#""DISABLED""#];
+    text.contains(r#""variants""#) && other_signs.iter().any(|sign| text.contains(sign))
 }
 
 fn member_as_record(

@@ -7,7 +7,7 @@ use super::writer::BatchWriter;
 use crate::cli::commands::input::MAX_HELD_BYTES;
 use crate::cli::error::{CommandError, CommandResult, usage};
 use crate::core::disk::{BadJournal, Rejection, read_records};
-use crate::core::store::{Entry, Mark};
+use crate::core::store::{Entry, Sentinel};
 use std::io::{self, Read};
 
 type VisitRecord<'a> = &'a mut dyn FnMut(&Entry) -> CommandResult;
@@ -28,8 +28,8 @@ pub fn read(input: &mut dyn Read, writer: &mut BatchWriter<'_>) -> CommandResult
 }
 
 fn add_record(entry: &Entry, line_number: usize, writer: &mut BatchWriter<'_>) -> CommandResult {
-    // A mark is no key of the user's.
-    if Mark::of_key(entry.key().as_bytes()).is_some() {
+    // A sentinel is no key of the user's.
+    if Sentinel::of_key(entry.key().as_bytes()).is_some() {
         return Ok(());
     }
 

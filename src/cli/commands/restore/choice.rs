@@ -4,7 +4,7 @@
 use super::options::{Lifetimes, Mode, Options};
 use crate::cli::commands::backups::catalog::Catalog;
 use crate::cli::commands::backups::inventory::Renamed;
-use crate::cli::commands::backups::name::{BackupName, Marker};
+use crate::cli::commands::backups::name::{BackupName, StatusFile};
 use crate::cli::error::{CommandError, CommandResult, failed, usage};
 
 const BY_NUMBER: &str = "add --backup with a number from the list";
@@ -61,7 +61,7 @@ fn choose_by_latest_loss<'c>(
     let wants_expiring_keys =
         options.lifetimes == Lifetimes::Any && options.input.selected_prefix.is_some();
     match last_before_loss {
-        Some(backup) if !catalog.has(backup, Marker::Settled) => Ok(Choice::Backup(backup)),
+        Some(backup) if !catalog.has(backup, StatusFile::Settled) => Ok(Choice::Backup(backup)),
         Some(backup) if wants_expiring_keys => Ok(Choice::ExpiringKeysOf(backup)),
         _ if catalog.of_lost_maps().is_empty() => Err(failed(format!(
             "no lost map is left to restore: to restore a backup all the same, {BY_NUMBER}"

@@ -25,7 +25,7 @@ use std::io;
 /// Half of the tombstone TTL applies if that is shorter, or a deletion could come and go unseen.
 const RETRY_AFTER_MS: u64 = 60_000;
 
-/// The [marker of damage](DAMAGE_MARKER) stays until a process has reported the damage for this
+/// The [damage marker file](DAMAGE_MARKER) stays until a process has reported the damage for this
 /// long, which gives monitoring the time to notice.
 const REPORT_DAMAGE_FOR_MS: u64 = 60_000;
 
@@ -37,7 +37,7 @@ pub(super) struct Inventory {
     cluster: Box<str>,
     /// The latest finding for each name, so that large files are not read again and again.
     examined: Vec<Examined>,
-    /// When to remove the marker of damage, if there is one.
+    /// When to remove the damage marker file, if there is one.
     remove_marker_ms: Option<u64>,
     notices: Vec<Notice>,
 }
@@ -319,7 +319,7 @@ impl Inventory {
         Ok(true)
     }
 
-    /// Removes the [marker of damage](DAMAGE_MARKER) if its time is over, or at a clean stop.
+    /// Removes the [damage marker file](DAMAGE_MARKER) if its time is over, or at a clean stop.
     pub fn remove_damage_marker(
         &mut self,
         volume: &mut dyn Volume,

@@ -357,6 +357,6 @@ fn small_maps_on_shared_and_full_volumes_lose_nothing() {
 
 #[test]
 #[ignore = "run by ./test.sh swarm"]
-fn a_swarm_of_small_maps_bears_shared_and_full_volumes() {
+fn a_swarm_of_small_maps_tolerates_shared_and_full_volumes() {
     swarm_from_env("small maps on difficult volumes", small_map_on_difficult_volumes);
 }

@@ -99,8 +99,8 @@ fn a_key_that_was_revoked_after_an_earlier_loss_stays_away() {
         site.run(first_restore);
         site.delete("api-keys/revoked");
         site.run("backup");
-        for marker in site.files().iter().filter(|name| name.ends_with(".settled")) {
-            fs::remove_file(site.path(marker)).unwrap();
+        for status in site.files().iter().filter(|name| name.ends_with(".settled")) {
+            fs::remove_file(site.path(status)).unwrap();
         }
 
         site.lose_map();
