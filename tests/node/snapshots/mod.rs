@@ -10,7 +10,7 @@ mod sharing;
 mod hangs;
 mod unready;
 mod empty_start;
-mod backups;
+mod importing;
 mod power_cuts;
 mod random_cuts;
 

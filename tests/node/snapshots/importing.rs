@@ -1,5 +1,5 @@
-//! Restoring a backup: `import` reads a copy of a snapshot and its journal, and a throw-away
-//! sidecar reads a copy of the whole folder.
+//! Importing a snapshot: `import` reads a copy of it and its journal, and a throw-away sidecar
+//! reads a copy of the whole folder.
 
 use super::{Volume, fill, start_alone, status};
 use crate::command_line::dry_import::assert_predicts_import;
@@ -15,7 +15,7 @@ fn import(node: &Node, input: &[u8]) -> Output {
 }
 
 /// The files of a running node, with keys that have several records.
-fn backup() -> Vec<u8> {
+fn copied_files() -> Vec<u8> {
     let volume = Volume::new();
     let mut node = start_alone(&volume, &[("CLUSTER", "elsewhere")]);
     fill(&node, 1_500);
@@ -38,8 +38,8 @@ fn backup() -> Vec<u8> {
 }
 
 #[test]
-fn a_backup_comes_back_as_new_writes_although_its_keys_were_deleted_since() {
-    let backup = backup();
+fn a_snapshot_comes_back_as_new_writes_although_its_keys_were_deleted_since() {
+    let backup = copied_files();
     let node = Node::alone(&[]);
     fill(&node, 20);
     assert_eq!(status(&node, "DELETE", "/map?all=true"), 200);
@@ -63,7 +63,8 @@ fn a_restore_takes_the_last_record_of_each_key() {
     let node = Node::alone(&[]);
     node.write("key-4", "newer");
 
-    let output = run_with_input(&["restore", "--server", &node.http.to_string()], &[], &backup());
+    let output =
+        run_with_input(&["restore", "--server", &node.http.to_string()], &[], &copied_files());
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.contains("restored 1497 keys; kept 1 key"), "{said}");
     assert_eq!(node.get("key-1").unwrap(), b"two\nlines \xff");
@@ -73,13 +74,13 @@ fn a_restore_takes_the_last_record_of_each_key() {
 
 #[test]
 fn a_dry_run_counts_only_the_last_record_of_each_key() {
-    assert_predicts_import(&[], &backup());
+    assert_predicts_import(&[], &copied_files());
 }
 
 #[test]
-fn a_damaged_backup_changes_nothing() {
+fn a_damaged_snapshot_changes_nothing() {
     let node = Node::alone(&[]);
-    let backup = backup();
+    let backup = copied_files();
     let end_line = backup.windows(5).position(|bytes| bytes == b"\nend ").unwrap();
     let mut flipped = backup.clone();
     flipped[end_line - 2] ^= 1;
@@ -96,7 +97,7 @@ fn a_damaged_backup_changes_nothing() {
 
 #[test]
 fn a_damaged_journal_is_refused_and_the_message_names_the_way_to_its_whole_batches() {
-    let backup = backup();
+    let backup = copied_files();
     let position = backup.windows(9).position(|bytes| bytes == b"two\nlines").unwrap();
     let mut damaged = backup.clone();
     damaged[position] ^= 1;
