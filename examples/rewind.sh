@@ -7,6 +7,10 @@
 #
 # The lines may be logfmt or JSON, and may come in any order and repeatedly, behind a prefix, or wrapped in a collector's JSON. That
 # includes the entries of Google Cloud Logging, as from `gcloud logging read --format=json`.
+#
+# A write of the same value is not logged, so such a rewrite through another pod looks like a gap: choose a time after it. To go on without
+# a key that the script refuses, remove its lines from the log. The script also needs the logs of restarted containers
+# (`kubectl logs --previous`). In lines without the field `previous`, it misses some gaps.
 set -eu
 usage='usage: rewind.sh TIME KEY <LOG'
 time=${1?$usage}

@@ -6,6 +6,9 @@
 #   If that budget covers the group's pods, remove this component. Yours does the same job if it leaves one pod running.
 #   If it covers only other pods, such as a database's, give it the label `gossip-sidecar/covers: other-pods`.
 # The build cannot see a budget that is applied separately, or that an outer overlay adds.
+#
+# With snapshots on a persistent volume, you can give the budget `unhealthyPodEvictionPolicy: AlwaysAllow`. That lets a drain evict unready
+# pods, even if they hold the only copies of the map.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 resources:

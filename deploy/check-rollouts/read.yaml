@@ -34,7 +34,8 @@ patch: |-
   - {op: add, path: /metadata/annotations/gossip-count, value: "0"}
   - {op: move, from: /ownSpec, path: /spec}
 ---
-# No selector may contain a percent sign, but a target's version may. So maxUnavailable stands in for the version for a while.
+# No selector may contain a percent sign, but a target's version, a regular expression, may. A patch may put any text into
+# apiVersion, so maxUnavailable stands in for the version for a while.
 apiVersion: builtin
 kind: PatchTransformer
 metadata: {name: set-the-version-aside}

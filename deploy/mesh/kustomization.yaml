@@ -8,8 +8,8 @@
 #
 # If the mesh's proxy runs as an ordinary container, it starts after the sidecar and stops before the sidecar. Through such a proxy,
 # a new pod could not copy the map, and an old pod could not hand over its last writes.
-# The probes' port is excluded too, but Istio still sends the probes through its proxy. So while a slow init container delays such a
-# proxy, the sidecar's liveness probe fails, and Kubernetes restarts the sidecar. docs/PLATFORMS.md has a patch that removes the probe.
+# The probes' port is excluded too, but Istio still sends the probes through its proxy. So once a slow init container delays such a
+# proxy by 20 s, the liveness probe fails, and Kubernetes restarts the sidecar. docs/PLATFORMS.md has a patch that removes the probe.
 #
 # The mesh does not encrypt an excluded port, so only the group's key protects this traffic.
 #

@@ -35,6 +35,6 @@ spec:
             limits: {memory: 32Mi}
       volumes:
         # The volume is on disk. With medium: Memory, each key would permanently take at least 8 KiB of the memory limit, or 5 KiB
-        # with --plain-files.
+        # with --plain-files: its value in whole pages of 4 KiB, plus 4 KiB for its file and three links, or 1.2 KiB for a plain file.
         - name: gossip-mirror
           emptyDir: {}

@@ -34,6 +34,7 @@ patches:
                 matchLabelKeys: [pod-template-hash]
 
   # `kubectl apply` would merge the workload's own preference for the same key into the rule above, which says more anyway.
+  # kustomize merges constraints by topologyKey and whenUnsatisfiable, and puts a new one at the front.
   - target: {labelSelector: gossip-sidecar/workload}
     patch: |-
       kind: Deployment

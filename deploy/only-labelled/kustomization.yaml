@@ -10,7 +10,7 @@
 # docs/INSTALL.md#several-workloads has the rules.
 #
 # ../sidecar cannot select by the label, because a lone workload needs none. So it skips the bystanders, the workloads that get the
-# annotation below. That key is one of the few that kustomize removes at the end of a build.
+# annotation below. That key is deprecated, but one of the few that kustomize removes at the end of a build.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 patches:

@@ -30,6 +30,9 @@
 #   The sidecar serves HTTP on port 4747, not 80. The containers of a pod share their ports, and the sidecar starts first, so an
 #   application that listens on port 80 would crash-loop. ../internal/install/sidecar.yaml says how to change the port.
 #   If you remove a component, `kubectl apply -k` does not delete the objects that the component added: docs/INSTALL.md#remove-it.
+#
+# This component has a variant for each kind of workload, because kustomize cannot say "the Deployment, or else the StatefulSet". With one
+# for all, every application with a database beside it would need ../only-labelled.
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 components:

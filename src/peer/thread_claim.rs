@@ -3,6 +3,11 @@
 //! A connection is normally [parked](crate::sys::parking) while it waits for its peer. It needs a
 //! thread of its own for a *transfer*: a long turn, or a message of which only a part has arrived.
 //! Transfers are limited and take turns, so slow peers never hold the threads of short exchanges.
+//!
+//! A transfer that has received less than 16 KiB, and moved less than 64 KiB in all, gives the
+//! thread back while it waits for the answer. After 50 ms without a thread, a turn leaves out its
+//! values above 1 200 bytes and says `withheld`, because no write can be pushed while the exchange
+//! has the link. Any other transfer that has waited too long ends with `refuse busy`.
 
 use crate::node::Node;
 use crate::node::memory::ThreadPurpose;

@@ -4,7 +4,7 @@
 #   GroupWorkload   each workload that gets the sidecar
 #   MainWorkload    the one among those that is no `member`
 #
-# Those two marks last through all overlays, but never reach the output. So a base that was rendered to a file needs them again.
+# Those two kinds last through all overlays, but never reach the output. So a base that was rendered to a file needs them again.
 ---
 apiVersion: builtin
 kind: PatchTransformer

@@ -5,6 +5,9 @@
 #
 # Deleting these objects leaves the files on the nodes. A volume whose claim alone was deleted, as with its namespace, stays Released
 # until you free it: docs/PROBLEMS.md has the command.
+#
+# The volume cannot free itself. A manifest that clears claimRef.uid would do so at every apply, and a claim that is in use then turns Lost.
+# One without claimRef would offer the map to the claims of other namespaces.
 apiVersion: v1
 kind: PersistentVolume
 metadata:

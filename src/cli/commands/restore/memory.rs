@@ -1,5 +1,8 @@
 //! How much more memory a restore may take. Under `kubectl exec` it shares a limit with the sidecar,
 //! and at that limit the kernel kills the sidecar with its map.
+//!
+//! A restore holds the keys and values that it will write, and a dry run only the keys. If the
+//! values do not fit, it keeps up to 60 bytes for each key, and reads the file a second time.
 
 use crate::sys::container::Container;
 

@@ -3,6 +3,8 @@
 //! Only a whole DNS answer shows that a pod has left. A truncated answer also drops a dead address
 //! that it omits, but the pod there may just not have started yet. So such an address waits here
 //! until its name gets a whole answer, as it does once the group has shrunk.
+//!
+//! Until then, the pod leaves this node degraded only if the ready Service has listed it.
 
 use super::discovery::Discovery;
 use std::collections::VecDeque;
