@@ -1,4 +1,4 @@
-//! Prints checks in the form that `../run.sh` counts, and waits for conditions.
+//! Prints checks in the form that `../machine.py` reads, and waits for conditions.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

@@ -1,4 +1,4 @@
-//! The test cases that run inside the virtual machine; `../run.sh` builds and starts this program.
+//! The test cases that run inside the virtual machine; pytest builds and starts this program.
 //!
 //! It plays both the kubelet and the application, and prints "ok - …" or "not ok - …" for each
 //! check. With one processor and no disk, the clock counts instructions, so a check may have a
@@ -26,7 +26,7 @@ use std::time::Duration;
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    let number = |text: &str| text.parse().expect("run.sh passes a number");
+    let number = |text: &str| text.parse().expect("the test passes a number");
 
     match arguments[..] {
         ["list"] => memory::CASES.iter().for_each(|(name, _)| println!("{name}")),
@@ -46,7 +46,7 @@ fn main() {
         }
         _ => {
             let case = memory::CASES.iter().find(|(name, _)| arguments == [*name]);
-            let (_, run) = case.expect("run.sh passes a name from the list");
+            let (_, run) = case.expect("the test passes a name from the list");
             run();
         }
     }

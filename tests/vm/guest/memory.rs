@@ -209,7 +209,7 @@ fn waiting_clients() {
     let threads_meanwhile = sidecar.threads();
 
     let workers = sidecar.workers_with_clients();
-    let wanted = std::env::var("HTTP_THREADS").expect("run.sh sets it");
+    let wanted = std::env::var("HTTP_THREADS").expect("the test sets it");
     check(workers.to_string() == wanted, format!("they wait in {workers} of {wanted} workers"));
 
     assert_eq!(ask(&put("awaited", "come")).status, 201);
