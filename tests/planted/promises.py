@@ -32,7 +32,7 @@ class Change(Mutation):
         self.finding = f"^E .*{finding}"
 
     def start(self, copy):
-        command = [sys.executable, "-m", "pytest", "tests/released", "-k", self.expression, "-p", "no:cacheprovider", "--color=no"]
+        command = [sys.executable, "-m", "pytest", "tests/released", "-k", self.expression, "--color=no"]
         binary = copy.programs_of(self) / "gossip-sidecar"
 
         # A broken program makes these wait for what never comes.
