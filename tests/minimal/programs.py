@@ -1,32 +1,20 @@
-"""The programs that the command line names, and what the tests ask of a running one."""
+"""The programs under test, and what the tests ask of a running one."""
 
-import contextlib
 import socket
-import sys
 import time
-from pathlib import Path
 
-from harness import HANG_LIMIT_SECS
-from harness.sidecar import new_ip
-from harness.stage import Stage
+import pytest
+from harness import BINARY, HANG_LIMIT_SECS, STATIC_BINARY
 
-MINIMAL, MINIMAL_WITH_GLIBC, SIDECAR = (str(Path(path).resolve()) for path in sys.argv[1:4])
+MINIMAL = f"{STATIC_BINARY}-minimal"
+MINIMAL_WITH_GLIBC = f"{BINARY}-minimal"
+SIDECAR = BINARY
 
 LARGE = bytes(range(256)) * 4096
 PEER_PORT = 46747
 
-
-def mostly_waits(test):
-    """Marks a test that waits for the programs' timers, and needs little processor time. It runs beside the others."""
-    test.mostly_waits = True
-    return test
-
-
-@contextlib.contextmanager
-def lone_node(**settings):
-    with Stage(MINIMAL) as stage:
-        [node] = stage.sidecars_at([new_ip()], **settings)
-        yield stage, node
+# The tests with this mark take turns, since their drains have deadlines. The others mostly wait for timers, and run beside them.
+busy = pytest.mark.xdist_group("busy")
 
 
 def connect(stage, node, sent=b"", port=None):
