@@ -2,9 +2,9 @@
 
 import itertools
 
-from harness.report import check, eventually
-from harness.wait import until
-from pod import FORM
+from harness.wait import until, until_same
+
+from .pod import FORM
 
 VALUE = "v" * 1900
 KEYS_PER_FORM = 100
@@ -40,11 +40,21 @@ def contents(pod):
     return stats["keys"], stats["digest"]
 
 
-def check_has_map(text, pod, expected):
+def shrunk(pod, to_mib):
+    """Grows the map of a pod with 64Mi, and then lowers the limit to 32Mi in place. Returns the map's contents."""
+    grow(pod, to_mib)
+    before = contents(pod)
+
+    pod.resize(32)
+    until_same(pod.size_mib, 8)
+    return before
+
+
+def check_has_map(pod, expected):
     """It must have all keys as soon as it is ready, since a rollout stops an old pod then."""
     pod.wait_until_ready()
-    found = contents(pod)
-    check(found == expected and pod.has_survived(), f"{text} is ready with all {expected[0]} keys", found)
+    assert contents(pod) == expected
+    assert pod.has_survived()
 
 
 def await_stall(pod):
@@ -53,31 +63,33 @@ def await_stall(pod):
     until("the pod to wait", lambda: pod.is_ready() or pod.stat("upSecs") >= STALL_SECS, pod.log, poll_secs=0.25)
 
 
-def check_waits(text, pod):
+def check_waits(pod):
     await_stall(pod)
-    check(not pod.is_ready(), f"{text} is not ready after {STALL_SECS} s", f"it is, with {pod.stat('keys')} keys")
-    check_is_full(text, pod)
+    assert not pod.is_ready(), f"it is ready with {pod.stat('keys')} keys"
+    check_is_full(pod)
 
 
-def check_is_full(text, pod):
+def check_is_full(pod):
     """The problem alone would prove too little, since a client's 507 also causes it, for a minute."""
-    eventually(f"{text} refuses records of its peers", lambda: pod.stat("full"), pod.log)
-    check("full" in pod.problems() and pod.has_survived(), f"{text} says that it is full, and is not killed", pod.log())
+    until("the pod refuses records of its peers", lambda: pod.stat("full"), pod.log)
+    assert "full" in pod.problems(), pod.log()
+    assert pod.has_survived(), pod.log()
 
 
 def exceeds_its_size(pod):
     return "a new pod cannot copy it" in pod.problems().get("full", "")
 
 
-def check_exceeds_its_size(text, pod):
-    check(exceeds_its_size(pod) and pod.has_survived(), f"{text} says that a new pod cannot copy its map", pod.problems())
+def check_exceeds_its_size(pod):
+    assert exceeds_its_size(pod), str(pod.problems())
+    assert pod.has_survived()
 
 
-def check_guest_stops_at(text, guest, pod, size_mib):
+def check_guest_stops_at(guest, pod, size_mib):
     """Fills the map through the guest, which has room for far more."""
     fill(guest)
-    used_mib = guest.used_mib()
-    check(size_mib - 0.5 < used_mib <= size_mib, f"{text}: its writes stop at the pod's {size_mib:.1f} MiB", used_mib)
+    assert size_mib - 0.5 < guest.used_mib() <= size_mib
 
-    eventually(f"{text}: the pod gets them all", lambda: contents(pod) == contents(guest), pod.log)
-    check("full" not in pod.problems() and pod.has_survived(), f"{text}: the pod is neither full nor killed", pod.log())
+    until("the pod has all of the guest's writes", lambda: contents(pod) == contents(guest), pod.log)
+    assert "full" not in pod.problems(), pod.log()
+    assert pod.has_survived(), pod.log()

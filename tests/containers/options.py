@@ -13,6 +13,10 @@ def memory(limit_mib):
     return [f"--memory={limit_mib}m", f"--memory-swap={limit_mib}m"]
 
 
+# As in deploy/backup.
+OF_A_RESTORE = [*memory(512), "--env=MAX_VALUE_BYTES=16MiB"]
+
+
 def environment(**settings):
     return [f"--env={name}={value}" for name, value in settings.items()]
 
@@ -29,3 +33,12 @@ def volume():
 def snapshots_in(folder):
     """A pod that is stopped alone waits for a replacement until DRAIN_TIMEOUT, even with a snapshot."""
     return [f"--volume={folder}:/snapshot", *environment(SNAPSHOT_FILE="/snapshot/map", DRAIN_TIMEOUT="1s")]
+
+
+@contextlib.contextmanager
+def all_features():
+    """The flags for all that takes memory beside the map and the manifest's encryption."""
+    with volume() as snapshots, volume() as defaults:
+        (defaults / "greeting").write_text("hello")
+        (defaults / "greeting").chmod(0o644)
+        yield [*snapshots_in(snapshots), f"--volume={defaults}:/defaults:ro", *environment(DEFAULTS_DIR="/defaults", LOG_CHANGES="flags/")]

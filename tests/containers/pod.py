@@ -2,7 +2,6 @@
 
 import base64
 import contextlib
-import ctypes
 import itertools
 import os
 import re
@@ -11,22 +10,17 @@ import sys
 import tempfile
 from pathlib import Path
 
-from harness import HANG_LIMIT_SECS, ROOT
+from harness import HANG_LIMIT_SECS, IMAGE, ROOT
 from harness.commands import attempt, run
 from harness.sidecar import Endpoint
-from options import environment, memory
 
-IMAGE = os.environ["TEST_IMAGE"]
+from .options import environment, memory
+
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
-CLONE_NEWNET = 0x40000000
 MIB = 1 << 20
 
-# Stands for the manifest's Secret, and is removed when the tests end.
-SECRET = tempfile.TemporaryDirectory()
-KEY_FILE = Path(SECRET.name, "gossip.keys")
-KEY_FILE.write_bytes(base64.b64encode(os.urandom(32)))
-KEY_FILE.chmod(0o644)
-KEY_FILE.parent.chmod(0o755)
+# What the manifest's Secret holds.
+KEY = base64.b64encode(os.urandom(32))
 
 serial_numbers = itertools.count()
 
@@ -46,16 +40,12 @@ def log_of(container):
 @contextlib.contextmanager
 def network_of(pid):
     """Moves this thread, and whatever it starts, into the network of a process."""
-
-    def enter(network):
-        assert ctypes.CDLL(None).setns(network.fileno(), CLONE_NEWNET) == 0
-
     with open("/proc/thread-self/ns/net") as own, open(f"/proc/{pid}/ns/net") as other:
-        enter(other)
+        os.setns(other, os.CLONE_NEWNET)
         try:
             yield
         finally:
-            enter(own)
+            os.setns(own, os.CLONE_NEWNET)
 
 
 @contextlib.contextmanager
@@ -121,20 +111,26 @@ class Pod(Endpoint):
         self.image = image
         self.name = f"gossip-containers-{os.getpid()}-{next(serial_numbers)}-{ip}"
 
-        self.flags = run(sys.executable, ROOT / "tests/scripts/lib/pod.py", self.name, "default", ip).splitlines()
-        self.flags += [f"--volume={SECRET.name}:/etc/gossip:ro"]
+        self.flags = run(sys.executable, ROOT / "tests/harness/pod_flags.py", self.name, "default", ip).splitlines()
         self.flags += [f"--name={self.name}", f"--network={network}", f"--env=SERVICE_DNS_NAME={ip}", *flags]
 
-        # As in Kubernetes, the image's own health check is off, unless a case is about it.
+        # As in Kubernetes, the image's own health check is off, unless a test is about it.
         if not any(flag.startswith("--health") for flag in flags):
             self.flags.append("--no-healthcheck")
 
     @contextlib.contextmanager
     def started(self):
-        with tempfile.TemporaryDirectory() as folder:
+        with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryDirectory() as secret:
             os.chmod(folder, 0o777)
             self.unix_socket = f"{folder}/http.sock"
-            docker("create", f"--volume={folder}:/run/map", "--env=CLIENT_SOCKET=/run/map/http.sock", *self.flags, self.image)
+
+            os.chmod(secret, 0o755)
+            self.key_file = Path(secret, "gossip.keys")
+            self.key_file.write_bytes(KEY)
+            self.key_file.chmod(0o644)
+
+            volumes = [f"--volume={folder}:/run/map", f"--volume={secret}:/etc/gossip:ro"]
+            docker("create", *volumes, "--env=CLIENT_SOCKET=/run/map/http.sock", *self.flags, self.image)
             try:
                 docker("start", self.name)
                 self.pid = self.fact(".State.Pid")

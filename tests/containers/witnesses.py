@@ -19,7 +19,6 @@ class Witnesses:
     def __init__(self, pod):
         self.pod = pod
         self.failures = []
-        self.rounds = 0
         self.has_ended = threading.Event()
         self.key = f"awaited/{time.monotonic_ns()}"
 
@@ -55,7 +54,6 @@ class Witnesses:
             for path in ["/healthz", "/readyz"]:
                 self.expect(path, self.pod.status("GET", path, port=46748, timeout=PROBE_TIMEOUT_SECS), 200)
 
-            self.rounds += 1
             if self.has_ended.wait(PAUSE_SECS):
                 return
 

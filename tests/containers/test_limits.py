@@ -8,12 +8,15 @@ import tempfile
 import threading
 from pathlib import Path
 
-from harness.report import check, eventually, same
+import pytest
 from harness.sidecar import Sidecar
 from harness.wait import until, until_same
-from options import memory
-from pod import KEY_FILE, docker, group, guest_of, lone_pod
-from sizes import printed_limit_mib
+
+from .options import memory
+from .pod import docker, group, guest_of, lone_pod
+from .sizes import printed_limit_mib
+
+pytestmark = pytest.mark.alone
 
 MIB_VALUE = os.urandom(1 << 20)
 
@@ -49,20 +52,18 @@ def have_settled(pods):
     return is_within_ceiling and len(digests) <= 1
 
 
-def check_survival(name, pods, least_keys):
-    eventually(f"{name}: each pod has all that others have, or says that it is full", lambda: have_settled(pods))
-    check(all(pod.has_survived() for pod in pods), f"{name}: no container is killed")
-
-    keys = [pod.stat("keys") for pod in pods]
-    check(min(keys) >= least_keys, f"{name}: each has at least {least_keys} keys", keys)
+def check_survival(pods, least_keys):
+    until("each pod has all that others have, or says that it is full", lambda: have_settled(pods))
+    assert all(pod.has_survived() for pod in pods)
+    assert min(pod.stat("keys") for pod in pods) >= least_keys
 
 
 def test_ten_writers():
     """How many writes are taken depends on how quickly the others' arrive, but no fewer than fill one map."""
     with group(10, *with_quota("4MiB")) as pods:
         statuses = write_at_once(pods, 4)
-        check(statuses[201] >= 3, f"ten writers: {statuses[201]} of 40 writes are taken", statuses)
-        check_survival("ten writers", pods, 3)
+        assert statuses[201] >= 3, statuses
+        check_survival(pods, 3)
 
 
 def test_writers_outrun_the_gossip():
@@ -78,13 +79,12 @@ def test_writers_outrun_the_gossip():
 
         with concurrent.futures.ThreadPoolExecutor(len(pods)) as pool:
             taken, last_statuses = zip(*pool.map(write_until_refused, pods))
-        same("eight writers: each ends with 507", set(last_statuses), {507})
+        assert set(last_statuses) == {507}
 
-        has_outrun = sum(taken) * len(value) > pods[0].stat("storeBytesCeiling")
-        check(has_outrun, f"eight writers: {sum(taken)} values of 900 kB are taken, more than a pod holds", taken)
+        assert sum(taken) * len(value) > pods[0].stat("storeBytesCeiling"), "more is taken than a pod holds"
 
-        eventually("eight writers: every pod refuses records of its peers", lambda: all(pod.stat("full") for pod in pods))
-        check_survival("eight writers", pods, 9)
+        until("every pod refuses records of its peers", lambda: all(pod.stat("full") for pod in pods))
+        check_survival(pods, 9)
 
 
 def test_full_maps_meet():
@@ -95,12 +95,12 @@ def test_full_maps_meet():
         for pod in pods:
             docker("unpause", pod.name)
             statuses = write_at_once([pod], 70)
-            check(statuses[201] == 63, "full maps meet: of 70 writes, those are taken that fit into 64 MiB", statuses)
+            assert statuses[201] == 63, f"those are taken that fit into 64 MiB: {statuses}"
             docker("pause", pod.name)
         docker("unpause", *names)
 
-        eventually("full maps meet: not all fits, and some pod says so", lambda: any(pod.stat("full") for pod in pods))
-        check_survival("full maps meet", pods, 63)
+        until("not all fits, and some pod says so", lambda: any(pod.stat("full") for pod in pods))
+        check_survival(pods, 63)
 
 
 def test_a_map_larger_than_the_memory():
@@ -109,32 +109,34 @@ def test_a_map_larger_than_the_memory():
         first, second = pods
         first.put("flag", "on")
         with guest_of(pods, *with_quota("64MiB")) as guest:
-            check(guest.fill(lambda number: f"guest/{number}", 1000) == 507, "larger than the memory: a guest's writes stop")
-        check(first.fill(str, 1000) == 507, "larger than the memory: so do a pod's")
+            assert guest.fill(lambda number: f"guest/{number}", 1000) == 507, "a guest's writes stop"
+        assert first.fill(str, 1000) == 507, "a pod's writes stop"
 
         _, reason = first.request("PUT", "/map/large", MIB_VALUE)
-        check(b"raise the memory limit" in reason, "larger than the memory: the 507 names the limit", reason)
+        assert b"raise the memory limit" in reason
+
         done = first.execute("check")
-        check(done.returncode == 1 and b"memory_limit" in done.stdout, "larger than the memory: `check` fails for the cut setting", done)
-        check_survival("larger than the memory", pods, 7000)
-        same("larger than the memory: the flag is there", second.get("/map/flag"), b"on")
+        assert done.returncode == 1, "`check` fails for the cut setting"
+        assert b"memory_limit" in done.stdout
+
+        check_survival(pods, 7000)
+        assert second.get("/map/flag") == b"on", "the flag is there"
 
         first.resize(64)
-        eventually("larger than the memory: a higher limit makes room", lambda: first.status("PUT", "/map/large", MIB_VALUE) == 201)
+        until("a higher limit makes room", lambda: first.status("PUT", "/map/large", MIB_VALUE) == 201)
 
 
 def test_forty_pods_confirm():
     """First all clients write to one pod, and then each to a pod of its own."""
     with group(40) as pods:
-        check(pods[0].fill(str, 100) == 507, "forty pods: the map is full")
-        check_survival("forty pods, filled", pods, pods[0].stat("keys"))
+        assert pods[0].fill(str, 100) == 507, "the map is full"
+        check_survival(pods, pods[0].stat("keys"))
 
         for name, writers in [("one writer", [pods[0]] * 32), ("32 writers", pods[:32])]:
-            statuses = confirm_at_once(writers)
-            check(set(statuses) == {204}, f"forty pods, {name}: all writes of 32 clients are confirmed", statuses)
+            assert set(confirm_at_once(writers)) == {204}, name
 
-        check_survival("forty pods, confirmed", pods, pods[0].stat("keys"))
-        eventually("forty pods: a writer keeps a connection to each peer", lambda: pods[0].stat("keptConnections") == 39)
+        check_survival(pods, pods[0].stat("keys"))
+        until("a writer keeps a connection to each peer", lambda: pods[0].stat("keptConnections") == 39)
 
 
 def test_freed_memory():
@@ -143,12 +145,12 @@ def test_freed_memory():
         pod.fill(lambda number: f"{number:06x}", 0, "?ttl=10s")
         full_mib = pod.resident_mib()
         until_same(lambda: pod.stat("storeBytes"), 0)
-        empty_mib = pod.resident_mib()
-        check(empty_mib < full_mib / 8, f"freed memory: {full_mib:.0f} MiB become {empty_mib:.0f} when all keys have expired")
+        assert pod.resident_mib() < full_mib / 8, "the memory is free when all keys have expired"
 
         for length in [2000, 4000, 8200, 16500]:
             status = pod.fill(lambda number, length=length: f"{'gone' if number % 16 else 'stays'}/{length}/{number}", length)
-            check(status == 507 and pod.resident_mib() < 92, f"freed memory: values of {length} bytes reuse the gaps", status)
+            assert status == 507
+            assert pod.resident_mib() < 92, f"values of {length} bytes reuse the gaps"
             pod.request("DELETE", "/map?prefix=gone/")
 
 
@@ -164,8 +166,8 @@ def test_huge_files():
 
         with lone_pod(*flags) as pod:
             until("the files are read", lambda: not pod.has_survived() or "unknown.example" in pod.log())
-            check(pod.has_survived(), "huge files: hosts and resolv.conf are read", pod.log())
-            check("listed.example" not in pod.log(), "huge files: the last line counts", pod.log())
+            assert pod.has_survived(), pod.log()
+            assert "listed.example" not in pod.log(), "the last line counts"
 
 
 def test_no_threads():
@@ -174,21 +176,21 @@ def test_no_threads():
     with lone_pod(f"--env=SERVICE_DNS_NAME={service}", "--env=READY_TIMEOUT=0s") as pod:
         docker("update", "--pids-limit=1", pod.name)
         threads = pod.process_status("Threads")
-        check(pod.status("PUT", "/map/from-pod", "1") == 201, "no threads: requests are served")
+        assert pod.status("PUT", "/map/from-pod", "1") == 201, "requests are served"
 
         queries = [pod.connect() for _ in range(20)]
         for query in queries:
             query.sendall(b"GET /map/from-peer?wait=60s HTTP/1.1\r\n\r\n")
-        eventually("no threads: all blocking queries wait at once", lambda: pod.stat("blockedRequests") == len(queries))
+        until("all blocking queries wait at once", lambda: pod.stat("blockedRequests") == len(queries))
         for port in [80, 46748]:
-            check(pod.status("GET", "/healthz", port=port) == 200, f"no threads: a probe on port {port} is answered")
+            assert pod.status("GET", "/healthz", port=port) == 200, f"a probe on port {port} is answered"
 
         settings = {"SERVICE_DNS_NAME": service, "PEER_PORT": "46000", "CLIENT_PORT": "81", "CLUSTER": "your-app"}
-        settings["GOSSIP_KEY_FILE"] = str(KEY_FILE)
+        settings["GOSSIP_KEY_FILE"] = str(pod.key_file)
         with Sidecar(f"/proc/{pod.pid}/exe", "127.0.0.2", settings) as peer:
-            eventually("no threads: a peer gets the map", lambda: peer.status("GET", "/map/from-pod") == 200)
+            until("a peer gets the map", lambda: peer.status("GET", "/map/from-pod") == 200)
             peer.request("PUT", "/map/from-peer", "2")
-            check(all(query.recv(12) == b"HTTP/1.1 200" for query in queries), "no threads: the peer's write arrives")
-            eventually("no threads: both sides open exchanges", lambda: pod.stat("nInSyncs") > 0 and pod.stat("nOutSyncs") > 0)
+            assert all(query.recv(12) == b"HTTP/1.1 200" for query in queries), "the peer's write arrives"
+            until("both sides open exchanges", lambda: pod.stat("nInSyncs") > 0 and pod.stat("nOutSyncs") > 0)
             peer.crash()
-        check(pod.process_status("Threads") <= threads, "no threads: none was started for all that")
+        assert pod.process_status("Threads") <= threads, "no thread was started for all that"

@@ -4,11 +4,12 @@ import re
 import subprocess
 import sys
 
+import pytest
 from harness import ROOT
 from harness.commands import attempt, run
-from harness.report import same
-from harness.stage import Stage
 from harness.wait import until
+
+pytestmark = pytest.mark.alone
 
 ARCHITECTURES = ["amd64", "arm64", "armv7"]
 
@@ -42,17 +43,16 @@ def start_containerd(stage):
     return client
 
 
-def test_archives_import_with_their_name():
+def test_archives_import_with_their_name(stage):
     """Under any other name, the kubelet would try to pull the image."""
     version = re.search(r"^ *image: gossip-sidecar:(\S+)", (ROOT / "k8s-deploy.yaml").read_text(), re.MULTILINE)[1]
 
-    with Stage() as stage:
-        pack(stage.folder, version)
-        client = start_containerd(stage)
+    pack(stage.folder, version)
+    client = start_containerd(stage)
 
-        for archive in [*ARCHITECTURES, "oci"]:
-            images = [*client, "--namespace", archive, "images"]
-            run(*images, "import", "--all-platforms", "--no-unpack", stage.folder / f"gossip-sidecar-{version}-{archive}.tar")
+    for archive in [*ARCHITECTURES, "oci"]:
+        images = [*client, "--namespace", archive, "images"]
+        run(*images, "import", "--all-platforms", "--no-unpack", stage.folder / f"gossip-sidecar-{version}-{archive}.tar")
 
-            names = run(*images, "list", "--quiet").split()
-            same(f"archives: -{archive}.tar gets the name that the manifests use", names, [f"docker.io/library/gossip-sidecar:{version}"])
+        names = run(*images, "list", "--quiet").split()
+        assert names == [f"docker.io/library/gossip-sidecar:{version}"], archive

@@ -10,11 +10,14 @@ import shutil
 import tomllib
 from pathlib import Path
 
+import pytest
 from harness import ROOT
 from harness.commands import attempt, output_of, run
-from harness.report import check, same
 from harness.stage import Stage
-from pod import docker
+
+from .pod import docker
+
+pytestmark = pytest.mark.alone
 
 AMD64 = "x86_64-unknown-linux-musl"
 ARM64 = "aarch64-unknown-linux-musl"
@@ -120,35 +123,32 @@ def calls_in_built_image():
     return re.findall(r"^# (.*)$", archive, re.MULTILINE)
 
 
-def check_builds(build, host, platform, calls):
+def check_builds(build, platform, calls):
     output_of(build(f"--platform={platform}"))
 
-    architecture = docker("image", "inspect", "--format={{.Architecture}}", BUILT)
-    same(f"Dockerfile: on {host}, the image for {platform} has that architecture", architecture, platform.split("/")[1])
-
-    way = "natively" if calls == NATIVE_CALLS else "across"
-    same(f"Dockerfile: on {host}, the binary for {platform} is compiled {way}", calls_in_built_image(), calls)
+    assert docker("image", "inspect", "--format={{.Architecture}}", BUILT) == platform.split("/")[1]
+    assert calls_in_built_image() == calls
 
 
-def check_fails(done, text, words):
+def check_fails(done, words):
     """BuildKit repeats the whole command in its log, so only a line of the command's output counts."""
-    has_said = re.search(rf"^#\d+ [\d.]+ {words}", done.stderr, re.MULTILINE)
-    check(done.returncode != 0 and has_said, f"Dockerfile: {text}", done.stderr)
+    assert done.returncode != 0, done.stderr
+    assert re.search(rf"^#\d+ [\d.]+ {words}", done.stderr, re.MULTILINE), done.stderr
 
 
 def test_dockerfile_on_amd64():
     with builder(AMD64) as build:
-        check_builds(build, AMD64, "linux/amd64", NATIVE_CALLS)
-        check_builds(build, AMD64, "linux/arm64", cross_calls(ARM64, "-C linker=rust-lld -C link-arg=--fix-cortex-a53-843419"))
+        check_builds(build, "linux/amd64", NATIVE_CALLS)
+        check_builds(build, "linux/arm64", cross_calls(ARM64, "-C linker=rust-lld -C link-arg=--fix-cortex-a53-843419"))
 
-        check_fails(build("--platform=linux/arm/v7"), "for armv7 it names the other way", r"cannot build for linux/arm/v7.*\.ci/release")
+        check_fails(build("--platform=linux/arm/v7"), r"cannot build for linux/arm/v7.*\.ci/release")
 
 
 def test_dockerfile_on_arm64():
     """As on a Mac with Apple silicon."""
     with builder(ARM64) as build:
-        check_builds(build, ARM64, "linux/arm64/v8", NATIVE_CALLS)
-        check_builds(build, ARM64, "linux/amd64", cross_calls(AMD64, "-C linker=rust-lld"))
+        check_builds(build, "linux/arm64/v8", NATIVE_CALLS)
+        check_builds(build, "linux/amd64", cross_calls(AMD64, "-C linker=rust-lld"))
 
 
 def test_dockerfile_without_a_platform():
@@ -156,7 +156,7 @@ def test_dockerfile_without_a_platform():
 
     with builder(host) as build:
         output_of(build())
-        same("Dockerfile: without --platform it builds natively", calls_in_built_image(), NATIVE_CALLS)
+        assert calls_in_built_image() == NATIVE_CALLS
 
 
 def test_dockerfile_builds_the_minimal_program():
@@ -165,15 +165,14 @@ def test_dockerfile_builds_the_minimal_program():
     with builder(AMD64) as build:
         for platform, ending in {"linux/amd64": cargo, "linux/arm64": f"{cargo} --target {ARM64}"}.items():
             output_of(build(f"--platform={platform}", "--build-arg=PROGRAM=gossip-sidecar-minimal"))
-            calls = calls_in_built_image()
-            check(calls[-1].endswith(ending), f"Dockerfile: for {platform}, one argument gives the minimal program", calls)
+            assert calls_in_built_image()[-1].endswith(ending)
 
-        check_fails(build("--build-arg=PROGRAM=minimal"), "it names the programs", "PROGRAM is minimal; use gossip-sidecar or")
+        check_fails(build("--build-arg=PROGRAM=minimal"), "PROGRAM is minimal; use gossip-sidecar or")
 
 
 def test_dockerfile_refuses_glibc():
     with builder("x86_64-unknown-linux-gnu") as build:
-        check_fails(build(), "it refuses a Rust image with glibc", "RUST_IMAGE builds for x86_64-unknown-linux-gnu")
+        check_fails(build(), "RUST_IMAGE builds for x86_64-unknown-linux-gnu")
 
 
 def test_dockerfile_stops_when_cargo_fails():
@@ -182,10 +181,11 @@ def test_dockerfile_stops_when_cargo_fails():
         output_of(build("--platform=linux/arm64"))
 
     with builder(AMD64, CARGO_FAILS="true") as build:
-        check_fails(build("--platform=linux/arm64"), "it stops when cargo fails", "error: could not compile")
+        check_fails(build("--platform=linux/arm64"), "error: could not compile")
 
 
 def test_dockerfile_tries_a_native_binary():
     with builder(AMD64, BINARY_EXITS_WITH="3") as build:
         done = build("--platform=linux/amd64")
-        check(done.returncode != 0 and "exit code: 3" in done.stderr, "Dockerfile: it stops when a native binary fails", done.stderr)
+        assert done.returncode != 0
+        assert "exit code: 3" in done.stderr

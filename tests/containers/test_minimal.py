@@ -6,10 +6,14 @@ import http.client
 import itertools
 import threading
 
-from harness import HANG_LIMIT_SECS
-from harness.report import check, eventually, same
-from image import check_size
-from pod import IMAGE, MIB, group
+import pytest
+from harness import HANG_LIMIT_SECS, IMAGE
+from harness.wait import until
+
+from .pod import MIB, group
+from .sizes import check_image_size
+
+pytestmark = pytest.mark.alone
 
 MINIMAL_IMAGE = f"{IMAGE}-minimal"
 
@@ -32,21 +36,20 @@ def group_with_key(size, *flags):
 
 
 def test_the_minimal_size():
-    check_size(MINIMAL_IMAGE, MAX_RELEASED_IMAGE_BYTES)
+    check_image_size(MINIMAL_IMAGE, MAX_RELEASED_IMAGE_BYTES)
 
 
 def test_three_minimal_pods():
     with group_with_key(3, "--health-interval=1s") as pods:
         first, _, last = pods
-        eventually("minimal: its own health check passes", lambda: first.fact(".State.Health.Status") == "healthy", first.log)
+        until("its own health check passes", lambda: first.fact(".State.Health.Status") == "healthy", first.log)
 
-        most_kib = max(pod.process_status("VmRSS") for pod in pods)
-        check(most_kib <= MAX_IDLE_KIB, f"minimal: when idle, each of three pods holds up to {most_kib} KiB", f"at most {MAX_IDLE_KIB}")
+        assert max(pod.process_status("VmRSS") for pod in pods) <= MAX_IDLE_KIB
 
         last.put("last", "words")
         last.stop()
-        check(last.fact(".State.ExitCode") == "0", "minimal: a pod exits with 0 on SIGTERM", last.log())
-        same("minimal: it has handed its write over", first.get("/map/last"), b"words")
+        assert last.fact(".State.ExitCode") == "0", last.log()
+        assert first.get("/map/last") == b"words", "it has handed its write over"
 
 
 def fill(pod, present=0):
@@ -62,11 +65,11 @@ def values_in(size_mib):
 def test_the_minimal_map_follows_the_memory_limit():
     with group_with_key(1) as [pod]:
         taken = fill(pod)
-        same("minimal: 32Mi hold 8 MiB", taken, values_in(8))
+        assert taken == values_in(8), "32Mi hold 8 MiB"
 
         pod.resize(64)
-        eventually("minimal: a higher limit makes room in place", lambda: pod.status("PUT", f"/map/{taken}", FILLER) == 201)
-        same("minimal: 64Mi hold 24 MiB", fill(pod, taken + 1), values_in(24))
+        until("a higher limit makes room in place", lambda: pod.status("PUT", f"/map/{taken}", FILLER) == 201)
+        assert fill(pod, taken + 1) == values_in(24), "64Mi hold 24 MiB"
 
 
 def test_minimal_pods_with_a_map_larger_than_the_memory():
@@ -74,10 +77,12 @@ def test_minimal_pods_with_a_map_larger_than_the_memory():
         pod, peer = pods
         taken = fill(pod)
         status, reason = pod.request("PUT", "/map/large", LARGE)
-        check(status == 507 and b"raise the memory limit" in reason, f"minimal: writes stop at its memory, after {taken}", reason)
+        assert status == 507
+        assert b"raise the memory limit" in reason
 
-        eventually("minimal: the peer has that map", lambda: all(peer.status("GET", f"/map/{n}") == 200 for n in range(taken)))
-        check(taken == values_in(8) and all(it.has_survived() for it in pods), "minimal: both survive it, with 8 MiB", pod.log())
+        until("the peer has that map", lambda: all(peer.status("GET", f"/map/{n}") == 200 for n in range(taken)))
+        assert taken == values_in(8)
+        assert all(it.has_survived() for it in pods), pod.log()
 
 
 def test_minimal_pods_hold_a_crowd():
@@ -86,7 +91,7 @@ def test_minimal_pods_hold_a_crowd():
         for key in "abc":
             pod.put(key, LARGE)
         filled = next(n for n in itertools.count() if pod.status("PUT", f"/map/filler-{n}", LARGE[:20_000]) != 201)
-        same("minimal: the map is full", pod.status("PUT", f"/map/filler-{filled}", LARGE[:20_000]), 507)
+        assert pod.status("PUT", f"/map/filler-{filled}", LARGE[:20_000]) == 507, "the map is full"
 
         all_connected = threading.Barrier(CONNECTIONS)
 
@@ -104,6 +109,7 @@ def test_minimal_pods_hold_a_crowd():
             results = list(threads.map(move_large_values, range(CONNECTIONS)))
 
         expected = [(200, len(LARGE)), (204, 0), (204, 0), (200, len(LARGE))]
-        check(results == [expected] * CONNECTIONS, f"minimal: {CONNECTIONS} connections read and write 1 MiB at once", results[:3])
-        eventually("minimal: the peer has the map", lambda: peer.request("GET", "/map/a") == (200, LARGE))
-        check(all(it.has_survived() for it in pods), "minimal: with a key, within 32Mi", pod.log())
+        assert results == [expected] * CONNECTIONS
+
+        until("the peer has the map", lambda: peer.request("GET", "/map/a") == (200, LARGE))
+        assert all(it.has_survived() for it in pods), pod.log()

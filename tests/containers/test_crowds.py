@@ -8,13 +8,16 @@ import contextlib
 import select
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 
+import pytest
 from harness.commands import run
-from harness.report import check, eventually
-from pod import lone_pod
-from witnesses import Witnesses
+from harness.wait import until
+
+from .pod import lone_pod
+from .witnesses import Witnesses
+
+pytestmark = pytest.mark.alone
 
 HERE = Path(__file__).resolve().parent
 
@@ -27,8 +30,8 @@ MAX_GROWTH_MIB = 2
 
 
 @contextlib.contextmanager
-def full_pod(name):
-    """A pod whose map has room for little more than the witnesses' keys."""
+def full_pod():
+    """A pod whose map has room for little more than the witnesses' keys. It must survive the block, with the witnesses undisturbed."""
     with lone_pod() as pod:
         for key, length in (VALUES | {"room": 2000}).items():
             assert pod.status("PUT", f"/map/{key}", "v" * length) == 201
@@ -38,12 +41,12 @@ def full_pod(name):
         before_mib = pod.resident_mib()
         with Witnesses(pod) as witnesses:
             yield pod
-        text = f"{name}: {witnesses.rounds} rounds of probes pass, and other clients are undisturbed"
-        check(not witnesses.failures, text, witnesses.failures[:5])
-        check(pod.has_survived(), f"{name}: the container is not killed", pod.log())
+
+        assert witnesses.failures == []
+        assert pod.has_survived(), pod.log()
 
         limit_mib = before_mib + MAX_GROWTH_MIB
-        eventually(f"{name}: its memory is free again", lambda: pod.resident_mib() <= limit_mib, lambda: (before_mib, pod.resident_mib()))
+        until("its memory is free again", lambda: pod.resident_mib() <= limit_mib, lambda: (before_mib, pod.resident_mib()))
 
 
 def has_input_within(connection, seconds):
@@ -52,23 +55,23 @@ def has_input_within(connection, seconds):
     return bool(poller.poll(seconds * 1000))
 
 
-def test_bursts():
-    with tempfile.TemporaryDirectory() as folder, full_pod("bursts") as pod:
-        subprocess.run(["go", "build", "-o", f"{folder}/burst", HERE / "burst.go"], check=True)
+def test_bursts(tmp_path):
+    with full_pod() as pod:
+        subprocess.run(["go", "build", "-o", tmp_path / "burst", HERE / "burst.go"], check=True)
         node = ["node", HERE / "burst.mjs"]
         clients = {
             "Node": (node, []),
             "Node on the socket": (node, [pod.unix_socket]),
-            "Go": ([f"{folder}/burst"], []),
+            "Go": ([tmp_path / "burst"], []),
             "Python": ([sys.executable, HERE / "burst.py"], []),
         }
         for name, (command, last) in clients.items():
             for method, key in [("GET", "small"), ("PUT", "tiny"), ("GET", "large"), ("PUT", "large")]:
                 arguments = [str(BURST), method, f"http://127.0.0.1/map/{key}", str(VALUES[key]), *last]
                 errors = run(*command, *arguments).splitlines()
-                text = f"{name}: {BURST} times {method} of {VALUES[key]} bytes at once"
-                check(not errors, text, collections.Counter(errors))
-        check(LIMIT_LINE in pod.log(), "bursts: the limit was reached")
+                assert collections.Counter(errors) == {}, f"{name}: {method} of {VALUES[key]} bytes"
+
+        assert LIMIT_LINE in pod.log(), "the limit was reached"
 
 
 def test_unfinished_requests():
@@ -79,14 +82,14 @@ def test_unfinished_requests():
         chunked + b"50000\r\n" + b"v" * 300_000,
         chunked + b"0\r\nTrailer: " + b"t" * 8000,
     ]
-    with full_pod("unfinished requests") as pod:
+    with full_pod() as pod:
         stalled = [pod.connect() for _ in range(480)]
         for number, connection in enumerate(stalled):
             connection.setblocking(False)
             connection.send(starts[number % len(starts)])
 
-        check(pod.status("PUT", "/map/large", "v" * VALUES["large"]) == 204, "unfinished requests: a long one passes them")
-        eventually("unfinished requests: they are evicted for one another", lambda: pod.stat("nBadHttpReqs") > 3)
+        assert pod.status("PUT", "/map/large", "v" * VALUES["large"]) == 204, "a long one passes them"
+        until("they are evicted for one another", lambda: pod.stat("nBadHttpReqs") > 3)
 
 
 def test_costly_requests():
@@ -94,12 +97,12 @@ def test_costly_requests():
     targets = ["/map?k=tiny" + "&a" * 130_000, "/map?k=tiny" + "&k" * 32_000, "/map/" + "k" * 60_000 + "?wait=1s"]
     requests = [f"GET {target} HTTP/1.1\r\n\r\n" for target in targets]
     requests.append("GET /map/absent?wait=1s HTTP/1.1\r\nIf-Match: " + '"",' * 100_000 + '""\r\n\r\n')
-    with full_pod("costly requests") as pod:
+    with full_pod() as pod:
         connections = [pod.connect() for _ in range(200)]
         for number, connection in enumerate(connections):
             connection.sendall(requests[number % len(requests)].encode())
         statuses = collections.Counter(connection.recv(12)[9:].decode() for connection in connections)
-        check(statuses.keys() <= {"200", "404", "412", "503"}, "costly requests: all are answered", statuses)
+        assert statuses.keys() <= {"200", "404", "412", "503"}, "all are answered"
 
 
 def test_leaks_on_the_socket():
@@ -113,19 +116,20 @@ def test_leaks_on_the_socket():
             # Paced by the responses, for as long as they come.
             if len(leaked) % 100 == 0 and not has_input_within(leaked[-1], 10):
                 break
-        is_held_back = pod.has_survived() and len(leaked) < 2 * BURST
-        check(is_held_back, "leaks on the socket: further clients wait, and the container is not killed", len(leaked))
-        check(pod.execute("health").returncode == 0, "leaks on the socket: the probe passes")
+
+        assert len(leaked) < 2 * BURST, "further clients wait"
+        assert pod.has_survived()
+        assert pod.execute("health").returncode == 0, "the probe passes"
 
         last = leaked.pop()
         leaked.clear()
-        check(last.recv(12) == b"HTTP/1.1 200", "leaks on the socket: they are served once the others have left")
+        assert last.recv(12) == b"HTTP/1.1 200", "they are served once the others have left"
 
 
 def test_commands():
     long = b"v" * (40 << 20)
     line = b'{"key":"tiny","value":"%s"}\n'
-    with full_pod("commands") as pod:
+    with full_pod() as pod:
         for arguments, stdin in [
             (["put", "tiny"], long),
             (["import"], line % long + line % b"im"),
@@ -133,6 +137,7 @@ def test_commands():
             (["import"], (line % long[: 20 << 20]).decode().encode("utf-16")),
         ]:
             done = pod.execute(*arguments, stdin=stdin)
-            text = f"commands: {arguments[0]} refuses {len(stdin) >> 20} MiB, and says why"
-            check(done.returncode == 1 and b"MAX_VALUE_BYTES" in done.stderr, text, done)
-        check(pod.request("GET", "/map/tiny") == (200, b"im"), "commands: the line after a long one is imported")
+            assert done.returncode == 1, f"{arguments[0]} refuses {len(stdin) >> 20} MiB"
+            assert b"MAX_VALUE_BYTES" in done.stderr
+
+        assert pod.request("GET", "/map/tiny") == (200, b"im"), "the line after a long one is imported"
