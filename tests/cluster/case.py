@@ -1,9 +1,7 @@
-"""A case of the suite, with its counted checks."""
+"""A case of the suite, with its checks."""
 
 import dataclasses
 from collections.abc import Callable
-
-from harness import report
 
 USUAL_DOMAIN = "cluster.local"
 
@@ -18,8 +16,13 @@ class Case:
     has_dns_cache: bool
     own_nodes: int
     runs_alone: bool
+    needs_release: bool
     domain: str
-    has_failed: bool = False
+
+    failures: list[str] = dataclasses.field(default_factory=list)
+
+    # Cases run side by side, so what one printed would be shown with another's test.
+    output: list[str] = dataclasses.field(default_factory=list)
 
     @property
     def namespaces(self):
@@ -27,24 +30,25 @@ class Case:
         return [self.name, f"{self.name}-other"]
 
     def check(self, holds, text, details=""):
-        self.has_failed |= not holds
-        report.check(holds, f"{self.name}: {text}", details)
+        """Unlike an assert, this lets the case go on, since it takes minutes. Its test fails in the end."""
+        self.output.append(f"ok - {text}" if holds else f"not ok - {text}: {details}")
+        if not holds:
+            self.failures.append(f"{text}: {details}")
 
     def note(self, text):
         """Reports a measurement, which cannot fail."""
-        with report.one_at_a_time:
-            print(f"# {self.name}: {text}", flush=True)
+        self.output.append(f"# {text}")
 
 
-def case(name, *arguments, ci=False, dns_cache=False, nodes=0, alone=False, domain=USUAL_DOMAIN):
+def case(name, *arguments, ci=False, dns_cache=False, nodes=0, alone=False, release=False, domain=USUAL_DOMAIN):
     """Adds a function to the suite. It is called with a Group in a namespace of this name, and with these arguments.
 
-    A case that breaks nodes or DNS asks for nodes, and gets a Rack of its own. One that stops the API server must run alone.
-    Only such a Rack can have another cluster domain.
+    A case that breaks nodes or DNS asks for nodes, and gets a Rack of its own. Only such a Rack can have another cluster domain.
+    One that stops the API server must run alone. One that asks for the last release is skipped in a clone that lacks it.
     """
 
     def add(function):
-        CASES.append(Case(name, lambda group: function(group, *arguments), ci, dns_cache, nodes, alone, domain))
+        CASES.append(Case(name, lambda group: function(group, *arguments), ci, dns_cache, nodes, alone, release, domain))
         return function
 
     return add

@@ -10,9 +10,10 @@ import ssl
 import time
 from pathlib import Path
 
-from daemons import Daemon
 from harness import HANG_LIMIT_SECS
 from harness.commands import attempt, run
+
+from .daemons import Daemon
 
 HUB_IP = "10.0.0.1"
 

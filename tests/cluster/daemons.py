@@ -3,7 +3,7 @@
 import subprocess
 from pathlib import Path
 
-from waits import until
+from .waits import until
 
 LOGS = Path("/var/log/cluster")
 

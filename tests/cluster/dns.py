@@ -5,10 +5,11 @@ import itertools
 import socket
 import struct
 
-from cluster import ETC
-from daemons import Daemon
 from harness import HANG_LIMIT_SECS
 from harness.commands import run
+
+from .cluster import ETC
+from .daemons import Daemon
 
 DNS_CACHE_SECS = 30
 

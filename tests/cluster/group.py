@@ -9,14 +9,13 @@ import time
 from datetime import datetime
 from pathlib import Path
 
-import cluster
-import logs
-import writes
 import yaml
 from harness import ROOT
 from harness.commands import attempt, output_of, run
 from harness.pages import block
-from waits import until
+
+from . import cluster, logs, writes
+from .waits import until
 
 FURTHER_WRITES = 5
 

@@ -9,7 +9,8 @@ import tempfile
 from pathlib import Path
 
 from harness.commands import attempt, run
-from project import VERSION
+
+from .project import VERSION
 
 SCRIPTS = Path(__file__).resolve().parent / "images"
 ARCHIVES = Path("/var/lib/cluster/images")

@@ -10,7 +10,8 @@ import struct
 import threading
 
 from harness import HANG_LIMIT_SECS
-from waits import until
+
+from .waits import until
 
 METHOD_RETURN, SIGNAL = 2, 4
 PATH, INTERFACE, MEMBER, REPLY_SERIAL, SIGNATURE, UNIX_FDS = 1, 2, 3, 5, 8, 9

@@ -5,7 +5,7 @@ import threading
 import time
 from pathlib import Path
 
-from daemons import LOGS
+from .daemons import LOGS
 
 # Each node's /var/log, where its kubelet writes pods/NAMESPACE_POD_UID/CONTAINER/RESTARTS.log.
 LIVE = Path("/var/log/nodes")

@@ -8,15 +8,14 @@ import os
 import subprocess
 from pathlib import Path
 
-import cluster
-import images
-import logs
 import yaml
-from cluster import ETC, HUB_IP, KUBECONFIG
-from daemons import Daemon
 from harness.commands import attempt, run
-from logind import Logind
-from waits import until
+
+from . import cluster, images, logs
+from .cluster import ETC, HUB_IP, KUBECONFIG
+from .daemons import Daemon
+from .logind import Logind
+from .waits import until
 
 INIT = Path(__file__).resolve().parent / "node.sh"
 NAMESPACES = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]

@@ -12,8 +12,8 @@ VERSION = re.search(r'^version = "(.*)"', (ROOT / "Cargo.toml").read_text(), re.
 
 Release = collections.namedtuple("Release", ["version", "commit", "binary"])
 
-# None in a clone that lacks its commit.
-RELEASE = Release(*os.environ["RELEASE"].split(maxsplit=2)) if os.environ["RELEASE"] else None
+# From run.sh. None in a clone that lacks its commit.
+RELEASE = Release(*os.environ["RELEASE"].split(maxsplit=2)) if os.environ.get("RELEASE") else None
 
 
 def yaml_block(page, words):

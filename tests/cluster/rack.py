@@ -1,8 +1,8 @@
 """Nodes and the DNS server of their pods. Most cases share one rack; a case that breaks nodes or DNS has its own."""
 
-import cluster
-from dns import Dns
-from nodes import Node
+from . import cluster
+from .dns import Dns
+from .nodes import Node
 
 # Kubernetes stops evicting pods in a zone of which most nodes are dead, so the dead nodes of different racks must not add up.
 ZONE = "topology.kubernetes.io/zone"

@@ -1,16 +1,16 @@
 #!/usr/bin/env bash
 # Starts a Kubernetes of several nodes, and runs the cases of tests/cluster/cases on it.
 #
-#   tests/cluster/run.sh STATIC-BINARY [PATTERN]    all cases, those whose name matches, or with "ci" the selection for CI
-#   tests/cluster/run.sh --check                    nothing, but fails with the reason if this machine cannot run the cluster
+#   tests/cluster/run.sh [PYTEST'S ARGUMENTS]    all cases, those that `-k NAME` picks, or with `-m ci` the selection for CI
+#   tests/cluster/run.sh --check                 nothing, but fails with the reason if this machine cannot run the cluster
 #
-# The case "minimal" also needs the minimal program, as STATIC-BINARY-minimal.
+# TEST_STATIC_BINARY [target/gossip-sidecar-static] is what is tested. The cases "minimal…" also need its twin, which ends in "-minimal".
 #
 # The cluster and the cases live in network, mount and process namespaces of their own, without a route out and without the caller's
 # environment. So they can reach no other cluster, and all processes, mounts and files end with this script.
 #
-# Needs root, and `.ci/install kubernetes`. PYTHON [python3] is one with PyYAML. A wait fails after HANG_LIMIT [300s]. The logs of
-# the cluster and of all containers are left in target/test-logs/cluster. The last line is the verdict: "cluster: N passed, N failed".
+# Needs root, and `.ci/install python kubernetes`. A wait fails after HANG_LIMIT [300s]. The logs of the cluster and of all containers
+# are left in target/test-logs/cluster. With -rA, pytest shows the checks and measurements of the cases that have passed, too.
 set -uo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.." || exit 1
 
@@ -59,12 +59,9 @@ obstacle=$(print_obstacles | sed -n 1p)
 [ -z "$obstacle" ] || { echo "$obstacle" && exit 1; }
 [ "${1:-}" != --check ] || exit 0
 
-binary=$(realpath -e "${1:?usage: tests/cluster/run.sh STATIC-BINARY [PATTERN]}") || exit 2
-python=$(command -v "${PYTHON:-python3}") || exit 2
-
 # A shallow clone lacks the last release, and so the upgrades from it.
 release=
-if tests/released/run.sh --check; then release=$(tests/released/run.sh --build) || exit 1; fi
+if tests/released/last-release.sh --check; then release=$(tests/released/last-release.sh --build) || exit 1; fi
 
 trap clean_up EXIT
 trap 'exit 130' INT TERM
@@ -75,5 +72,6 @@ mkdir -p "$logs" "$disk"
 # In the background, since a trap has to wait for a command in the foreground. With GOGC, Kubernetes trades memory for processor time.
 env --ignore-environment PATH="$PATH" LANG=C.UTF-8 GOGC=400 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASE="$release" \
     CGROUP="$cgroup" CGROUP_HIERARCHIES="${hierarchies[*]}" DISK="$disk" \
-    unshare "${namespaces[@]}" tests/cluster/hub.sh "$logs" "$python" -B tests/cluster/main.py "$binary" "${2:-}" &
+    TEST_STATIC_BINARY="${TEST_STATIC_BINARY:-${CARGO_TARGET_DIR:-target}/gossip-sidecar-static}" \
+    unshare "${namespaces[@]}" tests/cluster/hub.sh "$logs" "$PWD/target/tools/python/bin/python" -B -m pytest tests/cluster "$@" &
 wait $!

@@ -1,7 +1,7 @@
 """A rollout whose new pods cannot copy the map, and that has to leave the old pods running."""
 
-from group import addresses, is_ready, is_terminating, sidecar_age_secs
-from waits import until
+from .group import addresses, is_ready, is_terminating, sidecar_age_secs
+from .waits import until
 
 # Twice as long as a pod waits without the ready Service.
 STALL_SECS = 70

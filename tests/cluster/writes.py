@@ -2,7 +2,7 @@
 
 import re
 
-import logs
+from . import logs
 
 
 def acknowledged(namespace, pod="*"):

@@ -3,17 +3,18 @@
 import json
 import re
 
-import writes
 import yaml
-from case import case
-from cases.changes import await_fresh_answer
-from cases.existing_workloads import JOB, add_to_application, check_budget_is_refused
-from cases.installations import follow_manual, label_pods, write_blue_and_green
-from cases.surroundings import end_job_with_groups_label
-from group import addresses, parse_export
 from harness import ROOT
 from harness.pages import block, inline_code
-from waits import until
+
+from .. import writes
+from ..case import case
+from ..group import addresses, parse_export
+from ..waits import until
+from .changes import await_fresh_answer
+from .existing_workloads import JOB, add_to_application, check_budget_is_refused
+from .installations import follow_manual, label_pods, write_blue_and_green
+from .surroundings import end_job_with_groups_label
 
 REPLICAS = {"my-shop": 2, "my-worker": 1}
 

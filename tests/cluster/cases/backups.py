@@ -4,14 +4,15 @@ import json
 import re
 from pathlib import Path
 
-import writes
 import yaml
-from case import case
-from cases.snapshots import offer_folder
 from harness.commands import attempt
 from harness.pages import CLUSTER_INSTALL, block, inline_code
-from project import RELEASE, larger_map_patch, yaml_block
-from waits import until
+
+from .. import writes
+from ..case import case
+from ..project import RELEASE, larger_map_patch, yaml_block
+from ..waits import until
+from .snapshots import offer_folder
 
 PAGE = "docs/OPERATIONS.md"
 FIRST_BACKUP = block("docs/INSTALL.md", "job.sh my-shop backup")
@@ -194,6 +195,7 @@ def two_lost_maps_take_two_restores_and_a_mistake_is_undone(group):
     group.check_health("after the undo")
 
 
+@case("backup-upgrade", release=True)
 def a_folder_of_the_last_release_serves_a_restore_and_an_undo(group):
     def back_up_as_released():
         return group.paste(block(group.repository / "docs/INSTALL.md", "job.sh my-shop backup"))
@@ -233,10 +235,6 @@ def a_folder_of_the_last_release_serves_a_restore_and_an_undo(group):
 
     log = group.paste(block(group.repository / PAGE, "job.sh my-shop restore\n").strip() + " --backup 3 --dry-run")
     group.check(listed_in(log) == [1, 2, 3, 4], "the release finds all four backups intact", log)
-
-
-if RELEASE:
-    case("backup-upgrade")(a_folder_of_the_last_release_serves_a_restore_and_an_undo)
 
 
 def pods_of_job(group, job):

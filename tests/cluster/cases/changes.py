@@ -2,10 +2,10 @@
 
 import json
 
-from case import case
-from dns import DNS_CACHE_SECS
-from group import Group, addresses, is_ready
-from waits import repeat_during, side_by_side, until
+from ..case import case
+from ..dns import DNS_CACHE_SECS
+from ..group import Group, addresses, is_ready
+from ..waits import repeat_during, side_by_side, until
 
 # On a busy machine, the cache can expire before a change has had its effect.
 MAX_TRIES = 6

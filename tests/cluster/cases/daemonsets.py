@@ -1,10 +1,10 @@
 """A DaemonSet has the ready Service: its blocked rollout keeps the map, and at that price it waits for DNS."""
 
-import writes
-from case import case
-from cases.outages import check_roll_out_awaits_dns, kill_dns
-from project import yaml_block
-from stalls import await_stall
+from .. import writes
+from ..case import case
+from ..project import yaml_block
+from ..stalls import await_stall
+from .outages import check_roll_out_awaits_dns, kill_dns
 
 
 @case("daemonset-dns-outage", dns_cache=True, nodes=3)

@@ -2,11 +2,10 @@
 
 import time
 
-import cluster
-import writes
-from case import case
-from group import addresses, is_ready, secs_since
-from waits import until
+from .. import cluster, writes
+from ..case import case
+from ..group import addresses, is_ready, secs_since
+from ..waits import until
 
 # An application whose pods were all lost has to run again within this time of the new pods' start.
 COMEBACK_SECS = 120

@@ -2,16 +2,17 @@
 
 import time
 
-import logs
 import yaml
-from case import case
-from cases.changes import await_fresh_answer
-from cases.helm import add_values, create_chart
-from cases.installations import follow_manual
-from cases.surroundings import run_guest_job
-from group import addresses
 from harness.pages import CLUSTER_INSTALL, block
-from waits import until
+
+from .. import logs
+from ..case import case
+from ..group import addresses
+from ..waits import until
+from .changes import await_fresh_answer
+from .helm import add_values, create_chart
+from .installations import follow_manual
+from .surroundings import run_guest_job
 
 JOB = "deploy/job.yaml"
 REPLACEMENT_START_SECS = 10

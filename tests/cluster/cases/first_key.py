@@ -1,11 +1,12 @@
 """A group runs without a key, and follows "Give a running group a key" in docs/internals/MANIFESTS.md there and back."""
 
-import logs
-from case import case
-from cases.surroundings import patch_sidecar
 from harness.pages import block, inline_code
-from project import VERSION, yaml_block
-from waits import until
+
+from .. import logs
+from ..case import case
+from ..project import VERSION, yaml_block
+from ..waits import until
+from .surroundings import patch_sidecar
 
 PAGE = "docs/internals/MANIFESTS.md"
 

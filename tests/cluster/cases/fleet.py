@@ -5,13 +5,14 @@ import json
 import re
 
 import yaml
-from case import case
-from cases.backups import CRONJOB, LOOK, RESTORE, back_up, install, lose_map, make_quiet
-from cases.dead_nodes import await_notice
-from cases.sites import install_site
 from harness import ROOT
 from harness.commands import attempt
 from harness.pages import block
+
+from ..case import case
+from .backups import CRONJOB, LOOK, RESTORE, back_up, install, lose_map, make_quiet
+from .dead_nodes import await_notice
+from .sites import install_site
 
 PAGE = "docs/OPERATIONS.md"
 REPORT = block(PAGE, "my-shop north south\n")

@@ -4,18 +4,19 @@ import json
 import shutil
 from pathlib import Path
 
-from case import case
-from cases.backups import CRONJOB, back_up, write_keys
-from cases.installations import service_uids
-from cases.mirror import check_change_arrives, in_application, mirrored_text
-from cases.snapshots import SIDECAR_GID, offer_folder, provide_volume
-from cases.upgrades import check_version
-from group import is_ready, parse_export, sidecar_status
 from harness import ROOT
 from harness.commands import attempt, run
 from harness.pages import block
-from project import RELEASE, VERSION, yaml_block
-from waits import side_by_side, until
+
+from ..case import case
+from ..group import is_ready, parse_export, sidecar_status
+from ..project import RELEASE, VERSION, yaml_block
+from ..waits import side_by_side, until
+from .backups import CRONJOB, back_up, write_keys
+from .installations import service_uids
+from .mirror import check_change_arrives, in_application, mirrored_text
+from .snapshots import SIDECAR_GID, offer_folder, provide_volume
+from .upgrades import check_version
 
 # The example's application is nginx, and this cluster's serves nothing.
 APPLICATION = {
@@ -94,6 +95,7 @@ def the_life_of_a_release(group):
     group.check(found == "goodbye", "a later pod has the file", found)
 
 
+@case("helm-upgrade", release=True)
 def upgrade_from_the_last_release_and_roll_back(group):
     """The user's chart stays as it was made for the last release."""
     group.check_out(RELEASE)
@@ -118,10 +120,6 @@ def upgrade_from_the_last_release_and_roll_back(group):
     group.await_roll_out()
     check_version(group, RELEASE.version)
     group.check_writes("rolled back")
-
-
-if RELEASE:
-    case("helm-upgrade")(upgrade_from_the_last_release_and_roll_back)
 
 
 @case("helm-first-key")

@@ -3,14 +3,15 @@
 import re
 
 import yaml
-from case import case
-from cases.applications import run_on_schedule, supplied_job
-from cases.installations import follow_manual
-from cases.snapshots import provide_volume
-from group import parse_export
 from harness import ROOT
 from harness.pages import CLUSTER_INSTALL, block, blocks
-from waits import until
+
+from ..case import case
+from ..group import parse_export
+from ..waits import until
+from .applications import run_on_schedule, supplied_job
+from .installations import follow_manual
+from .snapshots import provide_volume
 
 STEPS = ["docker build", "secret generic my-shop-gossip", "kubectl apply -k my-shop-gossip", "put greeting"]
 

@@ -2,12 +2,13 @@
 
 import re
 
-import logs
 import yaml
-from case import case
 from harness.pages import CLUSTER_INSTALL, block
-from project import VERSION, commands_in_head, yaml_block
-from waits import until
+
+from .. import logs
+from ..case import case
+from ..project import VERSION, commands_in_head, yaml_block
+from ..waits import until
 
 
 def follow_manual(group):

@@ -3,14 +3,15 @@
 import time
 import uuid
 
-import logs
-from case import case
-from cases.changes import MAX_TRIES, await_fresh_answer
-from cases.installations import follow_manual
-from cases.surroundings import patch_sidecar
-from group import addresses, is_ready, is_terminating
 from harness.sidecar import request
-from waits import repeat_during, until
+
+from .. import logs
+from ..case import case
+from ..group import addresses, is_ready, is_terminating
+from ..waits import repeat_during, until
+from .changes import MAX_TRIES, await_fresh_answer
+from .installations import follow_manual
+from .surroundings import patch_sidecar
 
 CLIENT_PORT = 4747
 WRITE_PAUSE_SECS = 0.1

@@ -1,10 +1,11 @@
 """A running group gets another encryption key. Each kubelet hands a changed Secret to each pod at a time of its own."""
 
-import logs
-from case import case
-from cases.installations import follow_manual
 from harness.pages import block
-from waits import until
+
+from .. import logs
+from ..case import case
+from ..waits import until
+from .installations import follow_manual
 
 
 def fingerprints(group):

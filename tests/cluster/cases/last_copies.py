@@ -3,13 +3,13 @@
 import contextlib
 import time
 
-import writes
-from case import case
-from cases.changes import await_fresh_answer
-from cases.existing_workloads import REPLACEMENT_START_SECS
-from cases.installations import follow_manual
-from group import is_terminating
-from waits import until
+from .. import writes
+from ..case import case
+from ..group import is_terminating
+from ..waits import until
+from .changes import await_fresh_answer
+from .existing_workloads import REPLACEMENT_START_SECS
+from .installations import follow_manual
 
 UNDO_WITHIN_SECS = 10
 

@@ -1,12 +1,12 @@
 """k8s-deploy.yaml with the image of the minimal program."""
 
-import logs
-import writes
 import yaml
-from case import case
 from harness.pages import block
-from project import VERSION
-from waits import until
+
+from .. import logs, writes
+from ..case import case
+from ..project import VERSION
+from ..waits import until
 
 KEYS_AT_A_TIME = 500
 DELETED = ["deleted/a", "deleted/b"]

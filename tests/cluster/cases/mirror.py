@@ -7,10 +7,10 @@ import re
 import time
 from pathlib import Path
 
-import logs
-from case import case
-from project import yaml_block
-from waits import until
+from .. import logs
+from ..case import case
+from ..project import yaml_block
+from ..waits import until
 
 KEYS = 10_000
 

@@ -2,13 +2,14 @@
 
 import concurrent.futures
 
-import writes
 import yaml
-from case import case
-from cases.surroundings import patch_sidecar
-from group import Group, addresses, sidecar_age_secs
-from stalls import await_stall, check_replaced, check_roll_out_goes_on, check_serving
-from waits import side_by_side, until
+
+from .. import writes
+from ..case import case
+from ..group import Group, addresses, sidecar_age_secs
+from ..stalls import await_stall, check_replaced, check_roll_out_goes_on, check_serving
+from ..waits import side_by_side, until
+from .surroundings import patch_sidecar
 
 # How long a Job runs beside a stalled rollout: longer than any wait of its sidecar for the map.
 JOB_SECS = 60

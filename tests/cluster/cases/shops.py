@@ -13,20 +13,18 @@ import types
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from case import case
-from cases.dead_nodes import (
+from harness import ROOT
+from sessions.actors import SHOP_PORT, Browser
+from sessions.stores import NODE_PATH, SHOPS, Store, node_stores
+
+from ..case import case
+from ..group import Group, addresses, is_ready, is_terminating
+from ..waits import side_by_side, until
+from .dead_nodes import (
     await_notice,
     evict_from_dead_nodes_at_once,
     spread_over_nodes,
 )
-from group import Group, addresses, is_ready, is_terminating
-from harness import ROOT
-from waits import side_by_side, until
-
-sys.path.append(str(ROOT / "tests/sessions"))
-
-from actors import SHOP_PORT, Browser
-from stores import NODE_PATH, SHOPS, Store, node_stores
 
 CRAWLS_PER_SEC = 10
 USERS_AT_A_TIME = 2
@@ -34,8 +32,6 @@ USERS_AT_A_TIME = 2
 VISITOR_SECS = 20
 # As a load balancer would, a request gives up on a pod after this time, and tries another.
 TIMEOUT_SECS = 10
-
-PYTHON = (ROOT / "target/tools/python-frameworks/bin/python").resolve()
 
 
 def copy_clients_with_short_visits(folder):
@@ -52,7 +48,7 @@ def copy_clients_with_short_visits(folder):
 
 def flask_store(folder):
     clients = copy_clients_with_short_visits(folder)
-    return Store("Flask", [PYTHON, "-B", SHOPS / "flask_shop.py", "flask-login"], {"PYTHONPATH": str(clients / "python")})
+    return Store("Flask", [sys.executable, "-B", SHOPS / "flask_shop.py", "flask-login"], {"PYTHONPATH": str(clients / "python")})
 
 
 def express_store(folder):

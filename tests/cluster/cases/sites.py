@@ -7,23 +7,6 @@ import signal
 import sys
 import time
 
-import cluster
-import logs
-import writes
-from case import case
-from cases.dead_nodes import (
-    COMEBACK_SECS,
-    await_new_writers,
-    check_new_map,
-    cut_all_power,
-)
-from cases.snapshots import (
-    SAFE_AGE_SECS,
-    processes_of,
-    provide_network_volume,
-    provide_volume,
-)
-from group import is_ready, is_terminating, sidecar_status
 from harness import ROOT
 from harness.commands import attempt
 from harness.pages import (
@@ -32,8 +15,24 @@ from harness.pages import (
     UNTOUCHED_NODES_INSTALL,
     block,
 )
-from project import cure
-from waits import side_by_side, until
+
+from .. import cluster, logs, writes
+from ..case import case
+from ..group import is_ready, is_terminating, sidecar_status
+from ..project import cure
+from ..waits import side_by_side, until
+from .dead_nodes import (
+    COMEBACK_SECS,
+    await_new_writers,
+    check_new_map,
+    cut_all_power,
+)
+from .snapshots import (
+    SAFE_AGE_SECS,
+    processes_of,
+    provide_network_volume,
+    provide_volume,
+)
 
 # Each session is named for when it logs out.
 # Each is named for when it logs out.

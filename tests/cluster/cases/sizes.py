@@ -2,15 +2,13 @@
 
 import json
 
-import ballast
-import logs
-import writes
-from case import case
-from cases import helm
-from group import is_ready, is_terminating, sidecar_status
-from project import larger_map_patch
-from stalls import await_stall, check_replaced, uids
-from waits import until
+from .. import ballast, logs, writes
+from ..case import case
+from ..group import is_ready, is_terminating, sidecar_status
+from ..project import larger_map_patch
+from ..stalls import await_stall, check_replaced, uids
+from ..waits import until
+from . import helm
 
 
 def limit_patch(limit):

@@ -1,15 +1,15 @@
 """From 0.12.0, whose manifests set MAX_STORE_BYTES to 4MiB, to a size that follows the memory limit, and back by the changelog's step."""
 
-import ballast
-import writes
 import yaml
-from case import case
-from cases import backups
-from cases.sizes import check_stall, limit_patch
-from cases.upgrades import check_version
 from harness.pages import block
-from project import RELEASE, VERSION
-from stalls import check_replaced
+
+from .. import ballast, writes
+from ..case import case
+from ..project import RELEASE, VERSION
+from ..stalls import check_replaced
+from . import backups
+from .sizes import check_stall, limit_patch
+from .upgrades import check_version
 
 
 def setting_patch(**fields):
@@ -38,6 +38,7 @@ def grow_and_restore(group, keys):
     return keys
 
 
+@case("size-upgrade", release=True)
 def a_map_grows_after_the_upgrade_and_goes_back(group):
     group.check_out(RELEASE)
     backups.install(group, kustomization=block(group.repository / "docs/INSTALL.md", "deploy/budget\n  - ../gossip-sidecar/deploy/backup"))
@@ -66,6 +67,8 @@ def a_map_grows_after_the_upgrade_and_goes_back(group):
     group.check_no_restart("rolled back")
 
 
+@case("size-upgrade-of-11", None, 24, release=True)
+@case("size-upgrade-of-11-set", "16MiB", 16, release=True)
 def a_map_above_the_new_size_stalls_the_upgrade(group, setting, size_mib):
     """In 32Mi, the release takes 11 MiB if no setting is lower. The rest of that is for the applications' writes."""
     kept_patches = [setting_patch(value=setting)] if setting else []
@@ -88,9 +91,3 @@ def a_map_above_the_new_size_stalls_the_upgrade(group, setting, size_mib):
     ballast.check_size(group, "raised", size_mib)
     ballast.check_kept(group, "raised", keys)
     group.check_recovery("raised")
-
-
-if RELEASE:
-    case("size-upgrade")(a_map_grows_after_the_upgrade_and_goes_back)
-    case("size-upgrade-of-11", None, 24)(a_map_above_the_new_size_stalls_the_upgrade)
-    case("size-upgrade-of-11-set", "16MiB", 16)(a_map_above_the_new_size_stalls_the_upgrade)

@@ -6,11 +6,10 @@ import signal
 import time
 from pathlib import Path
 
-import logs
-import writes
-from case import case
-from group import is_ready, sidecar_age_secs, sidecar_status
-from waits import until
+from .. import logs, writes
+from ..case import case
+from ..group import is_ready, sidecar_age_secs, sidecar_status
+from ..waits import until
 
 # A write that was acknowledged this long before a power cut is promised to survive it.
 SAFE_AGE_SECS = 2

@@ -3,13 +3,14 @@
 import os
 import re
 
-from case import case
-from cases.installations import inject
-from cases.sites import prepare_folders
-from group import is_ready
 from harness.pages import SEVERAL_NODES_INSTALL
-from project import VERSION
-from waits import until
+
+from ..case import case
+from ..group import is_ready
+from ..project import VERSION
+from ..waits import until
+from .installations import inject
+from .sites import prepare_folders
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 

@@ -2,18 +2,18 @@
 
 import json
 
-import cluster
-import writes
 import yaml
-from case import case
-from cases.mirror import add_mirror, check_change_arrives
-from daemons import Daemon
-from group import sidecar_age_secs, sidecar_status
 from harness.pages import block
 from harness.sidecar import request
-from project import commands_in_head, cure, larger_map_patch, yaml_block
-from stalls import await_stall, check_serving
-from waits import until
+
+from .. import cluster, writes
+from ..case import case
+from ..daemons import Daemon
+from ..group import sidecar_age_secs, sidecar_status
+from ..project import commands_in_head, cure, larger_map_patch, yaml_block
+from ..stalls import await_stall, check_serving
+from ..waits import until
+from .mirror import add_mirror, check_change_arrives
 
 # The annotations by which a mesh learns which inbound and outbound ports to skip.
 ISTIO = ["traffic.sidecar.istio.io/excludeInboundPorts", "traffic.sidecar.istio.io/excludeOutboundPorts"]

@@ -1,11 +1,12 @@
 """A group that has followed the pages of the last release upgrades in one rollout, and goes back."""
 
-from case import case
-from cases.installations import inject
-from cases.sites import prepare_folders
-from cases.snapshots import provide_volume
 from harness.pages import block, for_untouched_nodes
-from project import RELEASE, VERSION
+
+from ..case import case
+from ..project import RELEASE, VERSION
+from .installations import inject
+from .sites import prepare_folders
+from .snapshots import provide_volume
 
 SERVER_SIDE = ["--server-side", "--force-conflicts"]
 
@@ -48,6 +49,8 @@ def upgrade_and_apply_release_again(group):
     group.check_health("rolled back")
 
 
+@case("upgrade", ci=True, release=True)
+@case("upgrade-server-side", *SERVER_SIDE, release=True)
 def a_cluster(group, *flags):
     follow_released_manual(group, "deploy/budget\n  - ../gossip-sidecar/deploy/backup")
     install_and_upgrade(group, *flags)
@@ -57,6 +60,7 @@ def a_cluster(group, *flags):
     group.check_writes("undone")
 
 
+@case("upgrade-site-of-one", dns_cache=True, nodes=1, release=True)
 def a_site_of_one_node(group):
     group.set_replicas(1)
     provide_volume(group)
@@ -64,6 +68,7 @@ def a_site_of_one_node(group):
     upgrade_and_apply_release_again(group)
 
 
+@case("upgrade-site-of-two", dns_cache=True, nodes=2, release=True)
 def a_site_of_untouched_nodes(group):
     follow_released_manual(group, "deploy/one-per-node")
     kustomization = group.folder / "kustomization.yaml"
@@ -71,12 +76,14 @@ def a_site_of_untouched_nodes(group):
     upgrade_and_apply_release_again(group)
 
 
+@case("upgrade-site-folders", dns_cache=True, nodes=2, release=True)
 def a_site_with_folders(group):
     follow_released_manual(group, "deploy/one-per-node")
     prepare_folders(group)
     upgrade_and_apply_release_again(group)
 
 
+@case("upgrade-injection", release=True)
 def an_injected_group(group):
     group.check_out(RELEASE)
     inject(group, RELEASE.version)
@@ -89,12 +96,3 @@ def an_injected_group(group):
 
         check_version(group, version)
         group.check_health(f"with the policy of {version}")
-
-
-if RELEASE:
-    case("upgrade", ci=True)(a_cluster)
-    case("upgrade-server-side", *SERVER_SIDE)(a_cluster)
-    case("upgrade-site-of-one", dns_cache=True, nodes=1)(a_site_of_one_node)
-    case("upgrade-site-of-two", dns_cache=True, nodes=2)(a_site_of_untouched_nodes)
-    case("upgrade-site-folders", dns_cache=True, nodes=2)(a_site_with_folders)
-    case("upgrade-injection")(an_injected_group)
