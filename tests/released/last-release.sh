@@ -24,6 +24,11 @@ fi
 
 binaries=$(realpath --canonicalize-missing "${RELEASED:-target/released}")
 
+# Of several callers at once, one builds and the others wait.
+mkdir --parents "$binaries"
+exec {lock}<"$binaries"
+flock "$lock"
+
 if [[ ! -x $binaries/gossip-sidecar-$commit || ! -x $binaries/gossip-sidecar-minimal-$commit ]]; then
     scratch=$(mktemp --directory)
     trap 'rm -rf "$scratch"' EXIT

@@ -1,17 +1,11 @@
-"""The shops of tests/sessions, with the session stores of any version. Needs the Python of `.ci/install python-frameworks`."""
+"""The shops of tests/sessions, with the session stores of any version."""
 
 import contextlib
-import sys
 import tempfile
 from pathlib import Path
 
-from harness import ROOT
-from sidecar import FILES
-
-sys.path.append(str(ROOT / "tests/sessions"))
-
-from actors import Browser, Shop, ShopStage, log_in
-from stores import MAKERS
+from sessions.actors import Browser, Shop, ShopStage, log_in
+from sessions.stores import MAKERS
 
 # Samples hold this, so it must not change.
 CART = "chapeau"
@@ -20,10 +14,10 @@ LOGGED_IN = {"status": 200, "cart": CART}
 LOGGED_OUT = {"status": 401}
 
 
-def stores_in(clients):
+def stores_in(clients, folder):
     """By name, each in the shop of its own version."""
     shops = clients.parent / "tests/sessions/shops"
-    return {store.name: store for make in MAKERS.values() for store in make(clients, Path(tempfile.mkdtemp(dir=FILES)), shops)}
+    return {store.name: store for make in MAKERS.values() for store in make(clients, Path(tempfile.mkdtemp(dir=folder)), shops)}
 
 
 @contextlib.contextmanager
@@ -46,4 +40,4 @@ def log_out(shop, cookie):
 def visit(shop, cookie):
     """To be compared with LOGGED_IN or LOGGED_OUT."""
     status, body = Browser(cookie).get(shop, "/me")
-    return {"status": status, "cart": body.decode().strip()}
+    return LOGGED_OUT if status == 401 else {"status": status, "cart": body.decode().strip()}

@@ -1,66 +1,24 @@
-"""What the tests in Python beside this file need beyond tests/harness."""
+"""What the tests beside this file need beyond tests/harness."""
 
+import contextlib
 import json
-import re
-import tempfile
+import subprocess
 import time
-from datetime import datetime, timezone
-from pathlib import Path
+from datetime import UTC, datetime
 
 import harness.sidecar
+from harness import ROOT
 from harness.commands import attempt
-from harness.report import check, suite
-from harness.sidecar import NET
 from harness.wait import until
 
-# For files; it is gone when the test ends.
-folder = tempfile.TemporaryDirectory()
-FILES = Path(folder.name)
+from .addresses import NET
 
 
-def file(name, contents):
-    path = FILES / name
-    path.parent.mkdir(exist_ok=True)
-    path.write_bytes(contents.encode() if isinstance(contents, str) else contents)
-    return str(path)
-
-
-def missing(old, new):
-    """What the old one has and the new one lacks, or has otherwise."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        return [f"{key}: {found}" for key in old for found in missing(old[key], new.get(key, "nothing"))]
-    if isinstance(old, set) and isinstance(new, set):
-        return [f"no {item}" for item in sorted(old - new)]
-    return [] if old == new else [f"{new!r} instead of {old!r}"]
-
-
-def compare(name, old, new):
-    """Each difference fails by itself, so that run.sh can excuse one without hiding the others."""
-    differences = missing(old, new)
-    for difference in differences:
-        check(False, name, difference)
-    if not differences:
-        check(True, name)
-
-
-def lost_lines(old, new):
-    """The old lines that no new line contains, word for word and in order. Lines and words may have been added."""
-
-    def words(line):
-        return re.findall(r"\w+", line)
-
-    def contains(line, wanted):
-        rest = iter(line)
-        return all(word in rest for word in wanted)
-
-    new = [words(line) for line in new]
-    return [line for line in old if not any(contains(other, words(line)) for other in new)]
-
-
-def finish(name):
-    """The verdict, for a script whose checks are not in a `suite`."""
-    with suite(name):
-        pass
+def unpack(commit, folder, *paths):
+    """The source of a commit, or these paths of it."""
+    archive = subprocess.check_output(["git", "archive", commit, *paths], cwd=ROOT)
+    subprocess.run(["tar", "--extract", "--touch", "--directory", folder], input=archive, check=True)
+    return folder
 
 
 def comes_true(condition, secs):
@@ -74,12 +32,12 @@ def time_after_all_changes():
     """A TIME for rewind.sh. The log counts in milliseconds, so no change so far may share this one."""
     called_at = time.time()
     until("a later millisecond", lambda: time.time() > called_at + 0.001)
-    return datetime.now(timezone.utc).strftime("%FT%T.%f")[:-3]
+    return datetime.now(UTC).strftime("%FT%T.%f")[:-3]
 
 
-def run(binary, arguments, settings={}, stdin=b""):
+def run(binary, arguments, settings=None, stdin=b""):
     """Exit code, standard output and standard error of a command that ends by itself, with these settings and no others."""
-    done = attempt(binary, *arguments, env=settings, input=stdin, text=False)
+    done = attempt(binary, *arguments, env=settings or {}, input=stdin, text=False)
     return done.returncode, done.stdout, done.stderr
 
 
@@ -92,16 +50,11 @@ def serials_in(folder, suffix="ndjson"):
     return sorted(int(it.name.partition("_")[0]) for it in folder.glob(f"*.{suffix}"))
 
 
-def version_of(binary):
-    """Such as (0, 2, 0)."""
-    return tuple(int(number) for number in run(binary, ["--version"])[1].split()[1].split(b"."))
-
-
 class Sidecar(harness.sidecar.Sidecar):
     """`place` is the last byte of its address, unless the settings name another."""
 
-    def __init__(self, binary, place, settings={}, arguments=(), may_exit=False):
-        super().__init__(binary, f"{NET}.{place}", {"CLIENT_PORT": "8081"} | settings, arguments)
+    def __init__(self, binary, place, settings=None, arguments=(), may_exit=False):
+        super().__init__(binary, f"{NET}.{place}", {"CLIENT_PORT": "8081"} | (settings or {}), arguments)
         if may_exit:
             self.start = self.try_to_start
 
@@ -121,3 +74,18 @@ class Sidecar(harness.sidecar.Sidecar):
         """Writes until the map is nearly full. The values are empty, so it stays so if they are deleted."""
         while (used := int(self.stats()["storeBytes"])) < 0.95 * int(self.settings["MAX_STORE_BYTES"]):
             assert self.status("PUT", f"/map/{used:0200}", b"") == 201
+
+
+@contextlib.contextmanager
+def ready_sidecar(binary, place, settings=None):
+    with Sidecar(binary, place, settings) as sidecar:
+        sidecar.wait_until_ready()
+        yield sidecar
+
+
+def start_on(stage, binary, place, settings):
+    """A sidecar that is killed when the test ends, unless it has stopped before."""
+    sidecar = Sidecar(binary, place, settings)
+    sidecar.start()
+    stage.callback(sidecar.crash)
+    return sidecar

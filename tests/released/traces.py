@@ -3,7 +3,7 @@
 Samples hold what `leave_traces` writes, so its keys must not change.
 """
 
-from sidecar import compare, run
+from .sidecar import run
 
 # A few deletions fill this map's share for absent keys.
 SMALL_MAP = {"MAX_STORE_BYTES": "64KiB"}
@@ -26,14 +26,14 @@ def leave_traces(binary, node):
     assert node.header("/problems", "Forgotten-Deletions")
 
 
-def check_traces(name, binary, node):
+def check_traces(binary, node):
     """The checks that write come last, since they leave the marks anew."""
-    compare(f"{name}: the map counts as restored", None, node.header("/problems", "Started-Empty"))
-    compare(f"{name}: a deletion was forgotten", "true", node.header("/problems", "Forgotten-Deletions"))
+    assert node.header("/problems", "Started-Empty") is None, "the map counts as restored"
+    assert node.header("/problems", "Forgotten-Deletions") == "true"
 
     deletion = node.request("DELETE", "/map/one-more-key")
-    compare(f"{name}: the blind tombstones still fill their share", "false", deletion.headers["Remembered"])
+    assert deletion.headers["Remembered"] == "false", "the blind tombstones still fill their share"
 
     restore(binary, node, BACKUP_WITH_REVOKED_KEY)
-    statuses = {key: node.status("GET", f"/map/{key}") for key in ["revoked", "lost"]}
-    compare(f"{name}: a blind tombstone keeps its key from returning", {"revoked": 404, "lost": 200}, statuses)
+    assert node.status("GET", "/map/revoked") == 404, "a blind tombstone keeps its key from returning"
+    assert node.status("GET", "/map/lost") == 200

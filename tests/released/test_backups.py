@@ -1,17 +1,14 @@
 """A released binary and a new one take turns in one folder of backups. Each goes on with what the other has left there.
 
 Each command talks to a sidecar of the other binary, as it can during a rollout.
-
-Usage: tests/released/backups.py RELEASED-BINARY NEW-BINARY    The last line is the verdict: "backups: N passed, N failed".
 """
 
 import contextlib
 import json
 
 from harness import commands
-from harness.report import same, suite
-from pair import TURNS
-from sidecar import FILES, Sidecar, serials_in
+
+from .sidecar import ready_sidecar, serials_in
 
 # What the Jobs of deploy/backup tell their containers.
 GROUP = {"CLUSTER": "my-shop", "MY_POD_NAMESPACE": "shop"}
@@ -50,8 +47,7 @@ class Site:
 
 @contextlib.contextmanager
 def new_map(folder, binary, sidecar_binary):
-    with Sidecar(sidecar_binary, 1, GROUP | {"DRAIN_TIMEOUT": "0s"}) as node:
-        node.wait_until_ready()
+    with ready_sidecar(sidecar_binary, 1, GROUP | {"DRAIN_TIMEOUT": "0s"}) as node:
         yield Site(folder, binary, node)
 
 
@@ -60,75 +56,75 @@ def hand_over(site, binary):
     return Site(site.folder, binary, site.node)
 
 
-def check_rotation(name, folder, first, second):
-    with new_map(folder, first, second) as site:
+def test_backups_rotate(tmp_path, binaries):
+    first, second = binaries
+
+    with new_map(tmp_path, first, second) as site:
         site.put(KEYS)
         site.run("backup")
         site.run("backup")
-        site_name = (folder / ".site").read_text()
+        site_name = (tmp_path / ".site").read_text()
 
         lost_maps = hand_over(site, second).run("backup", "--keep=2")
-        same(f"{name}: the numbers go on, the oldest backup rotates, and no map is lost", (site.serials(), lost_maps), ([2, 3], 0))
-        same(f"{name}: the site keeps its name", (folder / ".site").read_text(), site_name)
+        assert (site.serials(), lost_maps) == ([2, 3], 0), "the numbers go on, the oldest backup rotates, and no map is lost"
+        assert (tmp_path / ".site").read_text() == site_name, "the site keeps its name"
 
 
-def check_loss(name, folder, first, second):
-    with new_map(folder, first, second) as site:
+def test_the_backup_of_a_lost_map_is_held_until_it_is_restored(tmp_path, binaries):
+    first, second = binaries
+
+    with new_map(tmp_path, first, second) as site:
         site.put({"price": "outdated"})
         site.run("backup")
         site.put(KEYS)
         site.run("backup")
 
-    with new_map(folder, second, first) as site:
+    with new_map(tmp_path, second, first) as site:
         site.put({"later": "yes"})
         lost_maps = site.run("backup", "--keep=1")
-        same(f"{name}: the last backup of a lost map is held and reported", (site.serials(), lost_maps), ([2, 3], 1))
+        assert (site.serials(), lost_maps) == ([2, 3], 1), "the last backup of a lost map is held and reported"
 
         site.run("restore")
-        same(f"{name}: a restore gives the whole map", site.map(), KEYS | {"later": "yes"})
-        same(f"{name}: it makes a backup, and settles the restored one", (site.serials(), site.serials("settled")), ([2, 3, 4], [2]))
+        assert site.map() == KEYS | {"later": "yes"}, "a restore gives the whole map"
+        assert (site.serials(), site.serials("settled")) == ([2, 3, 4], [2]), "it makes a backup, and settles the restored one"
 
         lost_maps = hand_over(site, first).run("backup", "--keep=1")
-        same(f"{name}: to the first binary too, that one counts as restored", (site.serials(), lost_maps), ([5], 0))
+        assert (site.serials(), lost_maps) == ([5], 0), "to the first binary too, that one counts as restored"
 
 
-def check_other_values(name, folder, first, second):
-    with new_map(folder, first, second) as site:
+def test_a_backup_with_other_values_is_held(tmp_path, binaries):
+    first, second = binaries
+
+    with new_map(tmp_path, first, second) as site:
         site.put(KEYS)
         site.run("backup")
 
-    with new_map(folder, first, second) as site:
+    with new_map(tmp_path, first, second) as site:
         site.put({"price": "factory"})
         site.run("restore")
-        same(f"{name}: a restore that has left a value marks its backup", site.serials("differs"), [1])
+        assert site.serials("differs") == [1], "a restore that has left a value marks its backup"
 
         successor = hand_over(site, second)
         lost_maps = successor.run("backup", "--keep=1")
-        same(f"{name}: the second binary holds that backup, but not as a lost map", (site.serials(), lost_maps), ([1, 3], 0))
+        assert (site.serials(), lost_maps) == ([1, 3], 0), "the second binary holds that backup, but not as a lost map"
 
         successor.run("restore", "--backup=1", "--overwrite", "--prefix=price")
-        same(f"{name}: it takes the value from there", site.map(), KEYS)
+        assert site.map() == KEYS, "it takes the value from there"
 
         successor.run("backup", "--keep=1", "--give-up=1")
-        same(f"{name}: and gives the backup up, with its markers", [it.suffix for it in folder.glob("0*")], [".ndjson"])
+        assert [it.suffix for it in tmp_path.glob("0*")] == [".ndjson"], "and gives the backup up, with its markers"
 
 
-def check_giving_up(name, folder, first, second):
-    with new_map(folder, first, second) as site:
+def test_a_lost_map_is_given_up(tmp_path, binaries):
+    first, second = binaries
+
+    with new_map(tmp_path, first, second) as site:
         site.put(KEYS)
         site.run("backup")
 
-    with new_map(folder, second, first) as site:
+    with new_map(tmp_path, second, first) as site:
         site.put({"later": "yes"})
         site.run("backup", "--give-up=all")
 
         lost_maps = hand_over(site, first).run("backup", "--keep=1")
-        same(f"{name}: a lost map that one binary has given up rotates in the other", (site.serials(), lost_maps), ([3], 0))
-
-
-with suite("backups"):
-    for direction, binaries in TURNS.items():
-        for story in [check_rotation, check_loss, check_other_values, check_giving_up]:
-            volume = FILES / f"{direction}-{story.__name__}"
-            volume.mkdir()
-            story(direction, volume, *binaries)
+        assert (site.serials(), lost_maps) == ([3], 0), "a lost map that one binary has given up rotates in the other"

@@ -1,22 +1,16 @@
 """A user's chart, written for the released library chart, gets the new one instead. With every include and every value that the
 released one offered, it must render all that it did before, apart from the version. Objects and fields may have been added.
-
-Usage: tests/released/chart.py RELEASED-SOURCE    Needs PyYAML, and `.ci/install helm helm3`. The last line is the verdict:
-"chart: N passed, N failed".
 """
 
 import json
 import re
-import sys
-from pathlib import Path
 
+import pytest
 import yaml
 from harness import ROOT
 from harness.manifests import objects_in, try_to_template, write_chart
-from harness.report import check, suite
-from sidecar import FILES, compare
 
-OLD = Path(sys.argv[1]).resolve()
+from .comparison import assert_deliberate, differences
 
 # Each include is followed by an entry of the user's own, as in docs/HELM.md.
 TEMPLATE = """
@@ -137,7 +131,11 @@ VALUES = {
 }
 
 # The group's name is derived from these, each in another way. Another name would start an empty map.
-RELEASE_NAMES = ["my-shop", "eu", "eu.1", "x" * 53]
+USUAL_RELEASE, *OTHER_RELEASES = ["my-shop", "eu", "eu.1", "x" * 53]
+
+# Each is the name of a Helm release, and its values.
+CASES = {name: (USUAL_RELEASE, values) for name, values in VALUES.items()}
+CASES |= {f"a release called {release}": (release, {}) for release in OTHER_RELEASES}
 
 
 def offered(schema, path=""):
@@ -160,7 +158,7 @@ def includes_in(text):
 
 
 def comparable(item, name=""):
-    """An object in the form in which `compare` allows additions where they do no harm, and nowhere else."""
+    """An object in the form in which `differences` allows additions where they do no harm, and nowhere else."""
     # A further label in a selector selects fewer pods.
     if name in ["selector", "podSelector"]:
         return json.dumps(item, sort_keys=True)
@@ -205,44 +203,59 @@ class Chart:
         return {f"{it['kind']} {it['metadata']['name']}": comparable(it) for it in objects_in(text)}
 
 
-def check_rendering(name, helm, release, values):
+@pytest.fixture(params=[pytest.param(it, marks=pytest.mark.needs(it)) for it in ["helm", "helm3"]])
+def helm(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def charts(old_source, tmp_path_factory):
+    """The user's chart before and after."""
+    return [Chart(tmp_path_factory.mktemp("chart") / "my-shop", tree) for tree in [old_source, ROOT]]
+
+
+@pytest.fixture(scope="module")
+def released_kinds(old_source):
+    return set(re.findall(r"^kind: (\w+)", (old_source / "deploy/helm/templates/_objects.tpl").read_text(), re.MULTILINE))
+
+
+def test_each_value_is_tried(old_source):
+    schema = json.loads((old_source / "deploy/helm/values.schema.json").read_text())
+
+    # Helm itself adds `global` to the values of every chart.
+    assert offered(schema) - given(list(VALUES.values())) - {".global"} == set()
+
+
+def test_each_include_is_tried(old_source):
+    pages = (old_source / "docs/HELM.md").read_text() + (old_source / "docs/internals/CHART.md").read_text()
+
+    assert includes_in(pages) == includes_in(TEMPLATE)
+
+
+@pytest.mark.parametrize("name", CASES, ids=lambda name: re.sub(r"[^\w.]+", "-", name))
+def test_the_same_is_rendered(helm, charts, released_kinds, name):
+    old_chart, new_chart = charts
+    before = old_chart.render(helm, *CASES[name])
     try:
-        before, after = old_chart.render(helm, release, values), new_chart.render(helm, release, values)
+        after = new_chart.render(helm, *CASES[name])
     except ValueError as complaint:
-        check(False, f"{helm}: {name}: it is accepted", str(complaint))
+        assert_deliberate([f"chart: {helm}: {name}: it is accepted: {complaint}"])
         return
 
-    compare(f"{helm}: {name}: the same is rendered", before, after)
-
     # An object that has been added may not be of a kind that the user has turned off.
-    unwanted = {it["kind"] for it in after.values()} & (released_kinds - {it["kind"] for it in before.values()})
-    check(not unwanted, f"{helm}: {name}: what is off stays off", sorted(unwanted))
+    turned_off = released_kinds - {it["kind"] for it in before.values()}
+    unwanted = [f"chart: {helm}: {name}: what is off stays off: {key}" for key, it in after.items() if it["kind"] in turned_off]
+
+    assert_deliberate(differences(f"chart: {helm}: {name}: the same is rendered", before, after) + unwanted)
 
 
-def check_strategy(helm, strategy):
+@pytest.mark.parametrize("strategy", ["RollingUpdate", "Recreate"])
+def test_a_strategy_is_accepted(tmp_path, old_source, helm, strategy):
     template = TEMPLATE.replace("spec:\n", f"spec:\n  strategy: {{type: {strategy}}}\n", 1)
-    charts = [Chart(FILES / helm / strategy / name, tree, template) for name, tree in [("old", OLD), ("new", ROOT)]]
+    charts = [Chart(tmp_path / name, tree, template) for name, tree in [("old", old_source), ("new", ROOT)]]
 
-    before, after = (try_to_template(helm, chart.folder, RELEASE_NAMES[0], {}) for chart in charts)
+    before, after = (try_to_template(helm, chart.folder, USUAL_RELEASE, {}) for chart in charts)
     assert before.returncode == 0, before.stderr
-    check(after.returncode == 0, f"{helm}: the strategy {strategy} is accepted", " ".join(after.stderr.split()))
 
-
-old_chart, new_chart = Chart(FILES / "old/my-shop", OLD), Chart(FILES / "new/my-shop", ROOT)
-released_kinds = set(re.findall(r"^kind: (\w+)", (OLD / "deploy/helm/templates/_objects.tpl").read_text(), re.MULTILINE))
-
-# Helm itself adds `global` to the values of every chart.
-released_values = offered(json.loads((OLD / "deploy/helm/values.schema.json").read_text())) - {".global"}
-released_includes = includes_in((OLD / "docs/HELM.md").read_text() + (OLD / "docs/internals/CHART.md").read_text())
-
-with suite("chart"):
-    compare("each value is tried", released_values, given(list(VALUES.values())))
-    compare("each include is tried", sorted(released_includes), sorted(includes_in(TEMPLATE)))
-
-    for helm in ["helm", "helm3"]:
-        for name, values in VALUES.items():
-            check_rendering(name, helm, RELEASE_NAMES[0], values)
-        for release in RELEASE_NAMES[1:]:
-            check_rendering(f"a release called {release}", helm, release, {})
-        for strategy in ["RollingUpdate", "Recreate"]:
-            check_strategy(helm, strategy)
+    complaint = " ".join(after.stderr.split())
+    assert_deliberate([f"chart: {helm}: the strategy {strategy} is accepted: {complaint}"] if after.returncode else [])

@@ -1,20 +1,15 @@
 """The clients' packages still declare each call and option that the released ones did. Further ones may have been added.
 
 The release's own programs show that the calls still work, but do not use every option.
-
-Usage: tests/released/declarations.py RELEASED-CLIENTS    The last line is the verdict: "declarations: N passed, N failed".
 """
 
 import ast
 import re
-import sys
-from pathlib import Path
 
+import pytest
 from harness import ROOT
-from harness.report import check, suite
-from sidecar import compare, lost_lines
 
-OLD, NEW = Path(sys.argv[1]), ROOT / "clients"
+from .comparison import assert_deliberate, assert_kept, lost_lines
 
 
 def is_public(name):
@@ -22,7 +17,7 @@ def is_public(name):
 
 
 def parameters_of(function):
-    """In the form in which `compare` allows a further parameter only if it is optional, and moves no other."""
+    """In the form in which `assert_kept` allows a further parameter only if it is optional, and moves no other."""
     arguments = function.args
     positional = [it.arg for it in arguments.posonlyargs + arguments.args]
     by_keyword = [it.arg for it in arguments.kwonlyargs]
@@ -71,9 +66,16 @@ def in_go(clients):
     return packages
 
 
-with suite("declarations"):
-    check(all(read(OLD) for read in [in_python, in_node, in_go]), "the release has a package in each language")
+@pytest.mark.parametrize(("language", "read"), [("Python", in_python), ("Go", in_go)], ids=["Python", "Go"])
+def test_a_package_declares_the_same(old_source, language, read):
+    released = read(old_source / "clients")
+    assert released
 
-    compare("Python", in_python(OLD), in_python(NEW))
-    compare("Node", set(lost_lines(in_node(OLD), in_node(NEW))), set())
-    compare("Go", in_go(OLD), in_go(NEW))
+    assert_kept(f"the clients' declarations: {language}", released, read(ROOT / "clients"))
+
+
+def test_the_types_for_node_have_lost_no_line(old_source):
+    released = in_node(old_source / "clients")
+    assert released
+
+    assert_deliberate([f"the clients' declarations: Node: no {it}" for it in lost_lines(released, in_node(ROOT / "clients"))])

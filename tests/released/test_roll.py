@@ -1,32 +1,28 @@
 """A group of three rolls from the release to the new version and back, while clients write, delete, and let keys expire. No
 acknowledged write may be lost, no deleted or expired key may come back, and no pod may refuse another. While the group is mixed, a
 write with `replicas=ready` must be on every ready pod.
-
-Usage: tests/released/roll.py RELEASED-BINARY NEW-BINARY RELEASED-MINIMAL NEW-MINIMAL VARIANT MIXED-WRITES
-MIXED-WRITES is how many writes the group takes in each mixed state. The last line is the verdict: "roll: N passed, N failed".
 """
 
-import collections
-import contextlib
 import dataclasses
 import filecmp
-import sys
-from pathlib import Path
+import os
 
-from harness.report import check, eventually, same, suite
-from harness.sidecar import NET, frozen
+import pytest
+from harness import BINARY
+from harness.sidecar import frozen
 from harness.wait import until
-from ledger import DELETE, LIVES, TOMBSTONE_TTL_SECS, Ledger, Write, Writer
-from pair import NEW, OLD
-from sidecar import FILES, Sidecar, file, run
 
-OLD_MINIMAL, NEW_MINIMAL = (str(Path(path).resolve()) for path in sys.argv[3:5])
-MIXED_WRITES = int(sys.argv[6])
+from .addresses import service_of
+from .ledger import DELETE, LIVES, TOMBSTONE_TTL_SECS, Ledger, Write, Writer
+from .sidecar import Sidecar
 
-NAMES = {OLD: "old sidecar", NEW: "new sidecar", OLD_MINIMAL: "old minimal program", NEW_MINIMAL: "new minimal program"}
+# How many writes the group takes in each mixed state.
+MIXED_WRITES = int(os.environ.get("TEST_MIXED_WRITES") or 100)
+
+OLD, NEW, OLD_MINIMAL, NEW_MINIMAL = "old sidecar", "new sidecar", "old minimal program", "new minimal program"
 PLACES = [1, 2, 3]
 SETTINGS = {
-    "SERVICE_DNS_NAME": ",".join(f"{NET}.{place}" for place in PLACES),
+    "SERVICE_DNS_NAME": service_of(PLACES),
     "TOMBSTONE_TTL": f"{TOMBSTONE_TTL_SECS}s",
     # On a crowded machine, no timeout may stand in for copying the map or for handing it over.
     "READY_TIMEOUT": "1h",
@@ -53,29 +49,23 @@ VARIANTS = {
     # Only a sidecar takes deletions and expiring keys, which the minimal programs then have to hand on.
     "only-minimal": Variant((OLD, OLD_MINIMAL, NEW_MINIMAL, OLD_MINIMAL)),
 }
-VARIANT = VARIANTS[sys.argv[5]]
-KEY_FILE = file("keys", run(OLD, ["keygen"])[1])
 
 
 class Pod(Sidecar):
-    def __init__(self, program, place, settings):
-        super().__init__(program, place, settings)
+    def __init__(self, program, binary, place, settings):
+        super().__init__(binary, place, settings)
         self.program = program
         self.is_sidecar = program in (OLD, NEW)
-        self.name = f"the {NAMES[program]} at {place}"
+        self.name = f"the {program} at {place}"
 
 
-def volume_of(place):
-    return FILES / f"volume-{place}"
+class Group:
+    def __init__(self, stage, variant, binary_of, key_file):
+        self.stage = stage
+        self.variant = variant
+        self.binary_of = binary_of
+        self.key_file = key_file
 
-
-def is_saved(place, key):
-    return any(key.encode() in it.read_bytes() for it in volume_of(place).iterdir())
-
-
-class Group(contextlib.ExitStack):
-    def __init__(self):
-        super().__init__()
         self.ledger = Ledger()
         self.writer = Writer(self.ledger)
         self.pods = {}
@@ -84,22 +74,28 @@ class Group(contextlib.ExitStack):
     def sidecars(self):
         return [pod for pod in self.pods.values() if pod.is_sidecar]
 
+    def volume_of(self, place):
+        return self.stage.folder / f"volume-{place}"
+
+    def is_saved(self, place, key):
+        return any(key.encode() in it.read_bytes() for it in self.volume_of(place).iterdir())
+
     def start(self, program, place, settings=None):
         settings = SETTINGS | (settings or {})
-        if VARIANT.is_encrypted:
-            settings["GOSSIP_KEY_FILE"] = KEY_FILE
-        if VARIANT.has_snapshots:
-            volume_of(place).mkdir(exist_ok=True)
-            settings["SNAPSHOT_FILE"] = str(volume_of(place) / "map")
+        if self.variant.is_encrypted:
+            settings["GOSSIP_KEY_FILE"] = self.key_file
+        if self.variant.has_snapshots:
+            self.volume_of(place).mkdir(exist_ok=True)
+            settings["SNAPSHOT_FILE"] = str(self.volume_of(place) / "map")
 
-        pod = Pod(program, place, settings)
+        pod = Pod(program, self.binary_of[program], place, settings)
         pod.start()
-        self.callback(pod.crash)
+        self.stage.callback(pod.crash)
         return pod
 
     def admit_writer(self, pod):
         """As in Kubernetes, the application starts once its sidecar is ready."""
-        eventually(f"{pod.name} turns ready", pod.is_ready, pod.log)
+        until(f"{pod.name} turns ready", pod.is_ready, pod.log)
         with self.writer.paused():
             self.writer.pods.append(pod)
 
@@ -108,7 +104,7 @@ class Group(contextlib.ExitStack):
         for pod in self.pods.values():
             self.admit_writer(pod)
 
-        self.guests = [self.start(it, place, {"GUEST": "true"}) for place, it in enumerate(VARIANT.guests, max(PLACES) + 1)]
+        self.guests = [self.start(it, place, {"GUEST": "true"}) for place, it in enumerate(self.variant.guests, max(PLACES) + 1)]
         for guest in self.guests:
             self.admit_writer(guest)
 
@@ -131,7 +127,7 @@ class Group(contextlib.ExitStack):
             return not faults
 
         if keys:
-            eventually(f"{text}: {pod.name} has lost none of {len(keys)} keys, and brought none back", is_right, lambda: str(faults))
+            until(f"{text}: {pod.name} has lost none of {len(keys)} keys, and brought none back", is_right, lambda: str(faults))
 
     def check_map(self, text):
         with self.writer.paused():
@@ -139,8 +135,9 @@ class Group(contextlib.ExitStack):
 
     def stop(self, text, pod):
         """The writer goes on until the pod has exited, so that some writes meet a draining pod."""
-        check_no_refusals(text, pod)
-        same(f"{text}: {pod.name} exits with 0", pod.stop()[0], 0)
+        self.check_no_refusals(text, pod)
+        code, _, log = pod.stop()
+        assert code == 0, f"{text}: {pod.name} exits with 0\n{log}"
 
         with self.writer.paused():
             self.writer.pods.remove(pod)
@@ -156,13 +153,13 @@ class Group(contextlib.ExitStack):
         self.stop(text, self.pods.pop(place))
         for key in doomed:
             self.write(key, DELETE, deleter)
-            if VARIANT.has_snapshots:
-                check(is_saved(place, key), f"{text}: the files of pod {place} still have the deleted {key}")
+            if self.variant.has_snapshots:
+                assert self.is_saved(place, key), f"{text}: the files of pod {place} still have the deleted {key}"
 
         self.pods[place] = self.start(program, place)
         self.admit_writer(self.pods[place])
-        if VARIANT.has_snapshots:
-            check("restored" in self.pods[place].log(), f"{text}: pod {place} has started from its files", self.pods[place].log())
+        if self.variant.has_snapshots:
+            assert "restored" in self.pods[place].log(), f"{text}: pod {place} has started from its files"
 
     def stay_mixed(self, text):
         """Until every pod has taken writes, and keys have gone through each life that these programs allow."""
@@ -175,7 +172,7 @@ class Group(contextlib.ExitStack):
                 has_all_lives = self.writer.finished_lives.keys() == LIVES.keys() or not self.sidecars()
                 return self.writer.error or (has_all_lives and all(self.writer.writes[pod] for pod in self.writer.pods))
 
-        eventually(f"{text}: every pod takes writes", is_enough, lambda: f"{self.writer.finished_lives} {self.writer.error}")
+        until(f"{text}: every pod takes writes", is_enough, lambda: f"{self.writer.finished_lives} {self.writer.error}")
         for count in range(MIXED_WRITES):
             until("another write", lambda count=count: self.writer.writes.total() > count, lambda: str(self.writer.error))
 
@@ -188,13 +185,13 @@ class Group(contextlib.ExitStack):
 
         self.write(key, Write(), pod, "replicas=ready&wait=1m")
         faults = {it.name: found for it in others if (found := self.ledger.faults(it, [key]))}
-        same(f"{text}: replicas=ready on {pod.name} is on every ready pod at once", faults, {})
+        assert faults == {}, f"{text}: replicas=ready on {pod.name} is on every ready pod at once"
 
         # A push is so quick that only a pod which cannot take it shows whether the write has waited.
         stranger = next(it for it in others if it.program != pod.program)
         with frozen(stranger.process):
             status = pod.status("PUT", "/map/unconfirmed?replicas=ready&wait=200ms", b"value")
-        same(f"{text}: and fails while {stranger.name} is frozen", status, 504)
+        assert status == 504, f"{text}: replicas=ready on {pod.name} fails while {stranger.name} is frozen"
 
     def roll(self, number, program):
         text = f"roll-{number}"
@@ -203,8 +200,7 @@ class Group(contextlib.ExitStack):
             if place == PLACES[-1]:
                 break
 
-            programs = collections.Counter(NAMES[pod.program] for pod in self.pods.values())
-            check(len(programs) == 2, f"{text}: the group is mixed: {dict(programs)}")
+            assert len({pod.program for pod in self.pods.values()}) == 2, f"{text}: the group is mixed"
             self.stay_mixed(text)
             for pod in self.sidecars():
                 self.check_replicas(text, pod)
@@ -215,30 +211,41 @@ class Group(contextlib.ExitStack):
         """A key that some pod has wrongly kept comes back only when the tombstones are gone."""
         until("the short-lived keys have expired", self.ledger.has_only_distant_expiries)
         for pod in self.sidecars():
-            eventually(f"{pod.name} has purged its tombstones", lambda pod=pod: pod.stat("tombstones") == 0, pod.stats)
+            until(f"{pod.name} has purged its tombstones", lambda pod=pod: pod.stat("tombstones") == 0, pod.stats)
 
         self.check_map("in the end")
         for pod in [*self.pods.values(), *self.guests]:
-            check_no_refusals("in the end", pod)
+            self.check_no_refusals("in the end", pod)
+
+    def check_no_refusals(self, text, pod):
+        """Being busy is no refusal of that kind, nor is a handshake that another pod has cut short by exiting or by being frozen."""
+        if not pod.is_sidecar:
+            return
+
+        stats = pod.stats()
+        refusals = {name for name in stats if name.startswith("nRefused")} - {"nRefusedBusy", "nRefusedUnproven"}
+        assert refusals
+
+        counted = {name: stats[name] for name in [*refusals, "panics"] if stats[name] != "0"}
+        assert counted == {}, f"{text}: {pod.name} has refused nobody"
+
+        transports = [name for name in ["nPlainSyncs", "nSealedSyncs"] if stats[name] != "0"]
+        assert transports == ["nSealedSyncs" if self.variant.is_encrypted else "nPlainSyncs"], f"{text}: {pod.name} has used one transport"
 
 
-def check_no_refusals(text, pod):
-    """Being busy is no refusal of that kind, nor is a handshake that another pod has cut short by exiting or by being frozen."""
-    if not pod.is_sidecar:
-        return
-
-    stats = pod.stats()
-    refusals = {name for name in stats if name.startswith("nRefused")} - {"nRefusedBusy", "nRefusedUnproven"}
-    counted = {name: stats[name] for name in [*refusals, "panics"] if stats[name] != "0"}
-    check(refusals and not counted, f"{text}: {pod.name} has refused nobody", counted)
-
-    transports = [name for name in ["nPlainSyncs", "nSealedSyncs"] if stats[name] != "0"]
-    same(f"{text}: and has used one transport", transports, ["nSealedSyncs" if VARIANT.is_encrypted else "nPlainSyncs"])
+@pytest.fixture
+def binary_of(release):
+    return {OLD: release.binary, NEW: BINARY, OLD_MINIMAL: release.minimal, NEW_MINIMAL: f"{BINARY}-minimal"}
 
 
-with suite("roll"), Group() as group:
-    check(not filecmp.cmp(OLD, NEW) and not filecmp.cmp(OLD_MINIMAL, NEW_MINIMAL), "the new programs are not those of the release")
-    first, *later = VARIANT.programs
+@pytest.mark.parametrize("variant", VARIANTS.values(), ids=VARIANTS.keys())
+def test_a_group_rolls_forward_and_back(stage, binary_of, key_file, variant):
+    for released, new in [(OLD, NEW), (OLD_MINIMAL, NEW_MINIMAL)]:
+        if new in variant.programs:
+            assert not filecmp.cmp(binary_of[released], binary_of[new]), "the new program is not that of the release"
+
+    group = Group(stage, variant, binary_of, key_file)
+    first, *later = variant.programs
     group.install(first)
 
     with group.writer:

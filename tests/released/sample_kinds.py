@@ -1,43 +1,40 @@
-"""A new binary opens the files that a released one has stored. They are kept in samples/VERSION.tar.gz, so this test needs no build
-of that release. Never write a release's sample again. A stored log is for the new examples/rewind.sh, which needs jq.
-For sessions, this script needs what tests/sessions/cases.py needs. For what would age, it needs faketime and a dynamically linked binary.
+"""Each kind of file in a sample: how a release writes it, and what a new binary must make of it. Both are BINARY here.
 
-Usage: tests/released/samples.py VERSION NEW-BINARY         The last line is the verdict: "samples: N passed, N failed".
-       tests/released/samples.py --write RELEASED-BINARY    Writes the sample of a new release.
+A stored log is for the new examples/rewind.sh, which needs jq. Sessions need what tests/sessions needs. What would age needs faketime and
+a dynamically linked binary.
 """
 
 import contextlib
 import json
 import os
 import re
-import subprocess
-import sys
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import quote
 
-import shops
-from harness import ROOT, commands
-from harness.report import check, eventually, suite
-from harness.sidecar import NET
+from harness import BINARY, ROOT, commands
 from harness.wait import until
-from sidecar import (
-    FILES,
+
+from . import shops
+from .addresses import service_of
+from .comparison import assert_kept
+from .sidecar import (
     Sidecar,
-    compare,
+    ready_sidecar,
     records_in,
     run,
     serials_in,
     time_after_all_changes,
-    version_of,
+    unpack,
 )
-from traces import SMALL_MAP, check_traces, leave_traces
+from .traces import SMALL_MAP, check_traces, leave_traces
 
-BINARY = str(Path(sys.argv[2]).resolve())
 SETTINGS = {"DRAIN_TIMEOUT": "0s"}
 NODE, PEER = 1, 2
-AWAITING_PEER = {"SERVICE_DNS_NAME": f"{NET}.{NODE},{NET}.{PEER}", "READY_TIMEOUT": "1h"}
+AWAITING_PEER = {"SERVICE_DNS_NAME": service_of([NODE, PEER]), "READY_TIMEOUT": "1h"}
 
 # What the samples hold, so these must not change. None deletes a key.
 VALUES = {"text": b"first", "clé": b"two\nlines", "bytes": bytes(range(256)), "empty": b"", "folder/inner": b"1", "goes": b"soon"}
@@ -48,11 +45,8 @@ def on_volume(folder):
     return {"SNAPSHOT_FILE": str(folder / "map")}
 
 
-@contextlib.contextmanager
 def ready_node(settings=None):
-    with Sidecar(BINARY, NODE, SETTINGS | (settings or {})) as node:
-        node.wait_until_ready()
-        yield node
+    return ready_sidecar(BINARY, NODE, SETTINGS | (settings or {}))
 
 
 def command(node, *arguments, stdin=b""):
@@ -66,9 +60,9 @@ def apply(node, changes):
         assert node.status("DELETE" if value is None else "PUT", f"/map/app/{quote(key)}", value) in (201, 204)
 
 
-def check_values(name, node, expected):
+def check_values(promise, node, expected):
     responses = {key: node.request("GET", f"/map/app/{quote(key)}") for key in expected}
-    compare(name, expected, {key: None if status == 404 else body for key, (status, body) in responses.items()})
+    assert {key: None if status == 404 else body for key, (status, body) in responses.items()} == expected, promise
 
 
 def problems_of(node):
@@ -80,9 +74,6 @@ def versions_of(node):
     return {key: node.header(f"/map/app/{quote(key)}", "ETag") for key, value in (VALUES | CHANGES).items() if value is not None}
 
 
-# --- each kind of file: how a release writes it, and what a new binary must make of it ---------------------------------
-
-
 def write_export(folder):
     with ready_node() as node:
         apply(node, VALUES)
@@ -92,7 +83,7 @@ def write_export(folder):
 def check_export(folder):
     with ready_node() as node:
         command(node, "import", stdin=(folder / "export").read_bytes())
-        check_values("export: all values are imported", node, VALUES)
+        check_values("all values are imported", node, VALUES)
 
 
 def write_ttl_and_default(folder):
@@ -121,15 +112,15 @@ def check_ttl_and_default(folder):
         command(node, "import", stdin=stored)
         imported = records_in(command(node, "export"))
 
-    compare("export: a default stays one", True, imported["greeting"].get("default"))
+    assert imported["greeting"].get("default") is True
     for key, record in records_in(stored).items():
         if "ttl" not in record:
             continue
 
         if hours := hours_left(record):
-            check(abs(hours_left(imported[key]) - hours) < 0.1, f"export: the {key} value keeps its time", imported[key])
+            assert abs(hours_left(imported[key]) - hours) < 0.1, f"the {key} value keeps its time"
         else:
-            check(key not in imported, f"export: the {key} value has ended")
+            assert key not in imported, f"the {key} value has ended"
 
 
 def write_changes(node, folder):
@@ -169,16 +160,16 @@ def write_journal(folder):
 
 def check_restore(folder):
     with ready_node(on_volume(folder)) as node:
-        compare(f"{folder.name}: the files are accepted", [], problems_of(node))
-        check_values(f"{folder.name}: the values are back, and no deleted one", node, VALUES | CHANGES)
-        compare(f"{folder.name}: so are their versions", json.loads((folder / "versions.json").read_text()), versions_of(node))
+        assert problems_of(node) == [], "the files are accepted"
+        check_values("the values are back, and no deleted one", node, VALUES | CHANGES)
+        assert versions_of(node) == json.loads((folder / "versions.json").read_text())
         if (folder / "lineage").exists():
-            compare(f"{folder.name}: so is the lineage", (folder / "lineage").read_text(), node.header("/problems", "Lineage"))
+            assert node.header("/problems", "Lineage") == (folder / "lineage").read_text()
 
         # Whether its time is up depends on this machine's clock.
         for key in ["expired", "expiring"]:
             is_lasting = not node.header(f"/map/app/{key}", "Ttl") and node.status("GET", f"/map/app/{key}") != 404
-            compare(f"{folder.name}: the {key} value has not become a lasting one", False, is_lasting)
+            assert not is_lasting, f"the {key} value has not become a lasting one"
 
 
 def write_unready(folder):
@@ -192,12 +183,12 @@ def check_unready(folder):
     marker = folder / "map.unready"
 
     with Sidecar(BINARY, NODE, SETTINGS | on_volume(folder) | AWAITING_PEER) as node:
-        eventually("unready: the marked files are read", lambda: node.stats()["keys"] == "1")
-        compare("unready: the marker stays while the node lacks the map", True, marker.exists())
+        until("the marked files are read", lambda: node.stats()["keys"] == "1")
+        assert marker.exists(), "the marker stays while the node lacks the map"
 
         # A peer that lists only itself has the map at once.
         with Sidecar(BINARY, PEER, SETTINGS):
-            eventually("unready: the node removes the marker once it has the map", lambda: not marker.exists())
+            until("the node removes the marker once it has the map", lambda: not marker.exists())
 
 
 def write_damage(folder):
@@ -210,8 +201,8 @@ def write_damage(folder):
 
 def check_damage(folder):
     with ready_node(on_volume(folder)) as node:
-        compare("damage: the node reports it", ["snapshot_set_aside"], problems_of(node))
-    compare("damage: a clean stop removes the marker", False, (folder / "map.damage").exists())
+        assert problems_of(node) == ["snapshot_set_aside"], "the node reports the damage"
+    assert not (folder / "map.damage").exists(), "a clean stop removes the marker"
 
 
 def write_mirror(folder, *options):
@@ -225,14 +216,14 @@ def mirrored_files(folder):
 
 
 def check_mirror(folder, *options):
-    compare(f"{folder.name}: the sample has the old files", VALUES, mirrored_files(folder))
+    assert VALUES.items() <= mirrored_files(folder).items(), "the sample has the old files"
 
     with ready_node() as node:
         apply(node, VALUES)
         apply(node, CHANGES)
         command(node, "mirror", "app/", folder, "--once", *options)
 
-    compare(f"{folder.name}: the mirror continues the folder", VALUES | CHANGES, mirrored_files(folder))
+    assert mirrored_files(folder) == VALUES | CHANGES, "the mirror continues the folder"
 
 
 def check_mirror_of_lost_map(folder):
@@ -241,7 +232,7 @@ def check_mirror_of_lost_map(folder):
         apply(node, {"text": b"second"})
         command(node, "mirror", "app/", folder, "--once")
 
-    compare(f"{folder.name}: the files outlast the map", VALUES | {"text": b"second"}, mirrored_files(folder))
+    assert (VALUES | {"text": b"second"}).items() <= mirrored_files(folder).items(), "the files outlast the map"
 
 
 def write_change_log(folder, log_format):
@@ -254,15 +245,15 @@ def write_change_log(folder, log_format):
         (folder / "log").write_text(node.stop()[2])
 
 
-def check_change_log(folder, log_format):
+def check_change_log(folder, _log_format):
     moment, log = (folder / "time").read_text(), (folder / "log").read_bytes()
     code, records, complaint = run(ROOT / "examples/rewind.sh", [moment, "app/*"], {"PATH": os.environ["PATH"]}, stdin=log)
     assert code == 0, complaint
-    compare(f"{log_format} log: rewind.sh names the key that is younger", True, b"del app/folder/last" in complaint)
+    assert b"del app/folder/last" in complaint, "rewind.sh names the key that is younger"
 
     with ready_node() as node:
         command(node, "import", stdin=records)
-        check_values(f"{log_format} log: rewind.sh finds the old values", node, VALUES)
+        check_values("rewind.sh finds the old values", node, VALUES)
 
 
 def back_up(node, folder, *options):
@@ -285,16 +276,16 @@ def check_backups(folder):
     for file, values in zip(stored, [VALUES, VALUES | CHANGES], strict=True):
         with ready_node() as node:
             command(node, "restore", file)
-            check_values(f"backups: {file.name} is restored whole", node, dict.fromkeys(CHANGES) | values)
+            check_values(f"{file.name} is restored whole", node, dict.fromkeys(CHANGES) | values)
 
     with ready_node() as node:
         apply(node, VALUES)
         back_up(node, folder)
-        compare("backups: the next run continues the numbers", [1, 2, 3], serials_in(folder))
-        compare("backups: and keeps the stored files", stored, {file: file.read_bytes() for file in folder.iterdir()})
+        assert serials_in(folder) == [1, 2, 3], "the next run continues the numbers"
+        assert {file: file.read_bytes() for file in stored} == stored, "it keeps the stored files"
 
         back_up(node, folder, "--keep=1")
-        compare("backups: the last stored file is held, since this is another map", [2, 4], serials_in(folder))
+        assert serials_in(folder) == [2, 4], "the last stored file is held, since this is another map"
 
 
 def write_backups_of_lost_maps(folder):
@@ -312,19 +303,19 @@ def check_backups_of_lost_maps(folder):
 
     with ready_node() as node:
         command(node, "restore", min(folder.glob("*.ndjson")))
-        check_values("lost maps: the settled backup is restored whole", node, VALUES)
+        check_values("the settled backup is restored whole", node, VALUES)
         back_up(node, folder, "--keep=1")
 
-    compare("lost maps: the settled backup rotates, and the others are held", [2, 3, 4], serials_in(folder))
-    compare("lost maps: the site keeps its name", site, (folder / ".site").read_text())
+    assert serials_in(folder) == [2, 3, 4], "the settled backup rotates, and the others are held"
+    assert (folder / ".site").read_text() == site, "the site keeps its name"
 
     with ready_node() as node:
         command(node, "restore", folder)
-        check_values("lost maps: a restore of the folder brings the keys back", node, VALUES)
+        check_values("a restore of the folder brings the keys back", node, VALUES)
 
         for serial in ["3", "2"]:
             command(node, "restore", folder, "--backup", serial)
-    compare("lost maps: each restored backup is settled", [2, 3, 4], serials_in(folder, "settled"))
+    assert serials_in(folder, "settled") == [2, 3, 4], "each restored backup is settled"
 
 
 def write_backup_that_differs(folder):
@@ -343,16 +334,16 @@ def write_backup_that_differs(folder):
 def check_backup_that_differs(folder):
     with ready_node() as node:
         command(node, "restore", folder)
-        check_values("differs: a restore of the folder takes the later backup", node, VALUES | {"text": b"factory"})
+        check_values("a restore of the folder takes the later backup", node, VALUES | {"text": b"factory"})
 
         back_up(node, folder, "--keep=1")
-        compare("differs: the marked backup is held, while the later one rotates", [1, 4], serials_in(folder))
+        assert serials_in(folder) == [1, 4], "the marked backup is held, while the later one rotates"
 
         command(node, "restore", folder, "--backup=1", "--overwrite", "--prefix=app/")
-        check_values("differs: it still has its values", node, VALUES)
+        check_values("it still has its values", node, VALUES)
 
         back_up(node, folder, "--keep=1", "--give-up=1")
-        compare("differs: given up, it rotates with its marker", ([5], []), (serials_in(folder), serials_in(folder, "differs")))
+        assert (serials_in(folder), serials_in(folder, "differs")) == ([5], []), "given up, it rotates with its marker"
 
 
 def record_time(folder):
@@ -387,12 +378,12 @@ def check_export_with_marks(folder):
 
     with node_soon_after(folder) as node:
         command(node, "restore", stdin=stored)
-        check_values("marked export: all values are restored", node, VALUES)
-        compare("marked export: each keeps the time of its write", records_in(stored), records_in(command(node, "export")))
+        check_values("all values are restored", node, VALUES)
+        assert_kept("each keeps the time of its write", records_in(stored), records_in(command(node, "export")))
 
         cut_off = b"".join(stored.splitlines(keepends=True)[:-1])
         code, _, _ = run(BINARY, ["restore", "--server", f"{node.ip}:8081"], stdin=cut_off)
-        compare("marked export: without its last line, it counts as cut off", 1, code)
+        assert code == 1, "without its last line, it counts as cut off"
 
 
 def write_traces_in_snapshot(folder):
@@ -415,27 +406,22 @@ def write_traces_in_journal(folder):
 
 def check_stored_traces(folder):
     with node_soon_after(folder, SMALL_MAP | on_volume(folder)) as node:
-        compare(f"{folder.name}: the files are accepted", [], problems_of(node))
-        check_traces(folder.name, BINARY, node)
-
-
-def released_clients():
-    """Those of the commit that the binary names."""
-    [commit] = re.findall(r"commit (\w+)", commands.run(BINARY, "--version"))
-    archive = subprocess.check_output(["git", "archive", commit, "clients", "tests/sessions/shops"], cwd=ROOT)
-
-    source = Path(tempfile.mkdtemp(dir=FILES))
-    subprocess.run(["tar", "--extract", "--directory", source], input=archive, check=True)
-    return source / "clients"
+        assert problems_of(node) == [], "the files are accepted"
+        check_traces(BINARY, node)
 
 
 def write_sessions(folder):
-    """For each store, a browser's cookie and an export of its session."""
-    for name, store in shops.stores_in(released_clients()).items():
-        with ready_node() as node, shops.shop_beside(node, store) as shop:
-            (folder / name).mkdir()
-            (folder / name / "cookie").write_text(shops.log_in_with_cart(shop))
-            (folder / name / "export").write_bytes(command(node, "export"))
+    """For each store of the commit that the binary names, a browser's cookie and an export of its session."""
+    [commit] = re.findall(r"commit (\w+)", commands.run(BINARY, "--version"))
+
+    with tempfile.TemporaryDirectory() as scratch:
+        source = unpack(commit, Path(scratch), "clients", "tests/sessions/shops")
+
+        for name, store in shops.stores_in(source / "clients", scratch).items():
+            with ready_node() as node, shops.shop_beside(node, store) as shop:
+                (folder / name).mkdir()
+                (folder / name / "cookie").write_text(shops.log_in_with_cart(shop))
+                (folder / name / "export").write_bytes(command(node, "export"))
 
 
 def without_end(export):
@@ -445,70 +431,55 @@ def without_end(export):
 
 
 def check_sessions(folder):
-    stores = shops.stores_in(ROOT / "clients")
+    stores = shops.stores_in(ROOT / "clients", folder.parent)
 
     for stored in sorted(folder.iterdir()):
-        name, cookie = f"sessions: {stored.name}", (stored / "cookie").read_text()
+        name, cookie = stored.name, (stored / "cookie").read_text()
 
         with ready_node() as node, shops.shop_beside(node, stores[stored.name]) as shop:
-            compare(f"{name}: the cookie alone logs nobody in", shops.LOGGED_OUT, shops.visit(shop, cookie))
+            assert shops.visit(shop, cookie) == shops.LOGGED_OUT, f"{name}: the cookie alone logs nobody in"
 
             command(node, "import", stdin=without_end((stored / "export").read_bytes()))
-            compare(f"{name}: with its keys, the user is logged in", shops.LOGGED_IN, shops.visit(shop, cookie))
+            assert shops.visit(shop, cookie) == shops.LOGGED_IN, f"{name}: with its keys, the user is logged in"
 
             shops.log_out(shop, cookie)
-            compare(f"{name}: a logout ends the session", shops.LOGGED_OUT, shops.visit(shop, cookie))
+            assert shops.visit(shop, cookie) == shops.LOGGED_OUT, f"{name}: a logout ends the session"
 
 
-# The folder in a sample, the first release that has it, its two functions, and their further arguments.
+class Kind(NamedTuple):
+    folder: str
+    since: tuple  # The first release that has it.
+    write: Callable
+    check: Callable
+    arguments: tuple = ()  # Both functions get these after the folder.
+
+
 KINDS = [
-    ("export", (0, 1, 0), write_export, check_export),
-    ("export-with-ttl-and-default", (0, 2, 0), write_ttl_and_default, check_ttl_and_default),
-    ("snapshot", (0, 2, 0), write_snapshot, check_restore),
-    ("journal", (0, 3, 0), write_journal, check_restore),
-    ("unready", (0, 4, 0), write_unready, check_unready),
-    ("damage", (0, 4, 0), write_damage, check_damage),
-    ("mirror", (0, 4, 0), write_mirror, check_mirror),
-    ("plain-mirror", (0, 5, 0), write_mirror, check_mirror, "--plain-files"),
-    ("json-log", (0, 8, 0), write_change_log, check_change_log, "json"),
-    ("logfmt-log", (0, 8, 0), write_change_log, check_change_log, "logfmt"),
-    ("backups", (0, 10, 0), write_backups, check_backups),
-    ("backups-of-lost-maps", (0, 11, 0), write_backups_of_lost_maps, check_backups_of_lost_maps),
-    ("mirror-of-a-lost-map", (0, 11, 0), write_mirror, check_mirror_of_lost_map),
-    ("backup-that-differs", (0, 12, 0), write_backup_that_differs, check_backup_that_differs),
-    ("export-with-marks", (0, 12, 0), write_export_with_marks, check_export_with_marks),
-    ("traces-in-a-snapshot", (0, 12, 0), write_traces_in_snapshot, check_stored_traces),
-    ("traces-in-a-journal", (0, 12, 0), write_traces_in_journal, check_stored_traces),
-    ("sessions", (0, 12, 0), write_sessions, check_sessions),
+    Kind("export", (0, 1, 0), write_export, check_export),
+    Kind("export-with-ttl-and-default", (0, 2, 0), write_ttl_and_default, check_ttl_and_default),
+    Kind("snapshot", (0, 2, 0), write_snapshot, check_restore),
+    Kind("journal", (0, 3, 0), write_journal, check_restore),
+    Kind("unready", (0, 4, 0), write_unready, check_unready),
+    Kind("damage", (0, 4, 0), write_damage, check_damage),
+    Kind("mirror", (0, 4, 0), write_mirror, check_mirror),
+    Kind("plain-mirror", (0, 5, 0), write_mirror, check_mirror, ("--plain-files",)),
+    Kind("json-log", (0, 8, 0), write_change_log, check_change_log, ("json",)),
+    Kind("logfmt-log", (0, 8, 0), write_change_log, check_change_log, ("logfmt",)),
+    Kind("backups", (0, 10, 0), write_backups, check_backups),
+    Kind("backups-of-lost-maps", (0, 11, 0), write_backups_of_lost_maps, check_backups_of_lost_maps),
+    Kind("mirror-of-a-lost-map", (0, 11, 0), write_mirror, check_mirror_of_lost_map),
+    Kind("backup-that-differs", (0, 12, 0), write_backup_that_differs, check_backup_that_differs),
+    Kind("export-with-marks", (0, 12, 0), write_export_with_marks, check_export_with_marks),
+    Kind("traces-in-a-snapshot", (0, 12, 0), write_traces_in_snapshot, check_stored_traces),
+    Kind("traces-in-a-journal", (0, 12, 0), write_traces_in_journal, check_stored_traces),
+    Kind("sessions", (0, 12, 0), write_sessions, check_sessions),
 ]
 
-
-def sample_of(release):
-    """An archive, since git keeps neither empty folders nor the modes of files."""
-    return Path(__file__).parent / "samples" / f"{'.'.join(map(str, release))}.tar.gz"
+# Archives, since git keeps neither empty folders nor the modes of files. Never write a release's sample again.
+SAMPLES = Path(__file__).parent / "samples"
 
 
-def write_sample(release):
-    kinds = [kind for kind in KINDS if release >= kind[1]]
-    for name, _, write, _, *arguments in kinds:
-        (FILES / name).mkdir()
-        write(FILES / name, *arguments)
-
-    with sample_of(release).open("xb") as sample:
-        names = [name for name, *_ in kinds]
-        subprocess.run(["tar", "--create", "--gzip", "--numeric-owner", "--directory", FILES, *names], stdout=sample, check=True)
-
-
-def check_sample(release):
-    subprocess.run(["tar", "--extract", "--touch", "--no-same-owner", "--file", sample_of(release), "--directory", FILES], check=True)
-
-    for name, since, _, check_files, *arguments in KINDS:
-        if release >= since:
-            check_files(FILES / name, *arguments)
-
-
-if sys.argv[1] == "--write":
-    write_sample(version_of(BINARY))
-else:
-    with suite("samples"):
-        check_sample(tuple(map(int, sys.argv[1].split("."))))
+def kinds_of(version):
+    """Those in the sample of a version such as "0.2.0"."""
+    release = tuple(map(int, version.split(".")))
+    return [kind for kind in KINDS if release >= kind.since]

@@ -1,27 +1,26 @@
-"""The released manifests with a new binary: it takes every setting and probe in them, within their memory limits; and who applies
+"""The released manifests with a new binary: it accepts every setting and probe in them, within their memory limits; and who applies
 the new ones over them keeps all objects.
-
-Usage: tests/released/manifests.py RELEASED-SOURCE NEW-BINARY    Needs PyYAML, and kubectl or kustomize. The last line is the
-verdict: "manifests: N passed, N failed".
 """
 
 import itertools
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
+import pytest
 import yaml
-from harness import HANG_LIMIT_SECS
-from harness.manifests import objects_in
-from harness.report import check
-from sidecar import FILES, NET, Sidecar, comes_true, compare, finish, run
+from harness import BINARY, HANG_LIMIT_SECS, ROOT
+from harness.manifests import KUSTOMIZE, init_container, objects_in, pod_of
 
-OLD, BINARY = (Path(path).resolve() for path in sys.argv[1:3])
-NEW = Path(__file__).resolve().parent.parent.parent
-KUSTOMIZE = ["kustomize", "build"] if shutil.which("kustomize") else ["kubectl", "kustomize"]
+from .addresses import NET
+from .comparison import assert_deliberate, differences
+from .sidecar import Sidecar, comes_true, run
+
+# One worker renders the manifests.
+pytestmark = [pytest.mark.needs(KUSTOMIZE[0]), pytest.mark.xdist_group("manifests")]
+
 WORKLOADS = ["Deployment", "StatefulSet", "DaemonSet", "Job"]
 PROBES = ["startupProbe", "readinessProbe", "livenessProbe"]
 
@@ -31,11 +30,6 @@ SELECTOR_OF = {
     "PodDisruptionBudget": lambda spec: spec["selector"],
     "NetworkPolicy": lambda spec: spec["podSelector"],
 }
-
-# Stands for every volume of a pod: the Secret with the key, and the folders of the socket and the snapshot.
-VOLUME = FILES / "volume"
-VOLUME.mkdir()
-(VOLUME / "gossip.keys").write_bytes(run(BINARY, ["keygen"])[1])
 
 # What users add to a workload that has the sidecar.
 ADDITIONS = [["mesh"], ["snapshots"], ["snapshots/claim"], ["mirror"]]
@@ -80,12 +74,16 @@ def in_namespace(path):
     return yaml.safe_dump_all(objects)
 
 
-def load(tree):
+def name_of(document):
+    return f"{document['kind']} {document['metadata']['name']}"
+
+
+def load(tree, old_source, deploy):
     """What a source tree has for users, by kind and name: whole files, and its components merged into the released examples."""
-    deploy = Path(tempfile.mkdtemp(dir=FILES))
     shutil.copytree(tree / "deploy", deploy, dirs_exist_ok=True)
-    shutil.copytree(OLD / "deploy/example", deploy / "example", dirs_exist_ok=True)
-    folders = [str(it.parent.relative_to(OLD / "deploy")) for it in sorted(OLD.glob("deploy/example/**/kustomization.yaml"))]
+    shutil.copytree(old_source / "deploy/example", deploy / "example", dirs_exist_ok=True)
+    examples = sorted(old_source.glob("deploy/example/**/kustomization.yaml"))
+    folders = [str(it.parent.relative_to(old_source / "deploy")) for it in examples]
 
     for kind, additions in itertools.product(KIND_FOLDERS, ADDITIONS + INSTALLS):
         components = [Path(kind, it) if it == "sidecar" else it for it in additions if kind != "daemonset" or it not in NOT_FOR_DAEMONSETS]
@@ -112,10 +110,7 @@ def load(tree):
     for path in PATHS:
         texts[path] = (deploy / path).read_text()
     texts["k8s-deploy.yaml"] = (tree / "k8s-deploy.yaml").read_text()
-    return {
-        path: {f"{it['kind']} {it['metadata']['name']}": it for it in objects_in(text)}
-        for path, text in texts.items()
-    }
+    return {path: {name_of(it): it for it in objects_in(text)} for path, text in texts.items()}
 
 
 def selects(selector, labels):
@@ -163,10 +158,9 @@ def identity(document, pod_labels):
     }
 
 
-def sidecar_of(document):
-    """The sidecar's container, and the environment and arguments that the kubelet gives it."""
-    pod = document["spec"]["template"]
-    [container] = [it for it in pod["spec"]["initContainers"] if it["name"] == "gossip-sidecar"]
+def command_of(document, volume):
+    """The environment and the arguments that the kubelet gives the sidecar. The folder stands for every volume of the pod."""
+    pod, container = pod_of(document), init_container(document)
     fields = {"status.podIP": "127.0.0.1", "metadata.name": "pod-1", "metadata.namespace": "shop"}
     fields["metadata.labels['batch.kubernetes.io/job-name']"] = document["metadata"]["name"] if document["kind"] == "Job" else ""
     fields |= {f"metadata.labels['{name}']": value for name, value in pod["metadata"]["labels"].items()}
@@ -178,13 +172,13 @@ def sidecar_of(document):
     for variable in container["env"]:
         value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
         for mount in container.get("volumeMounts", []):
-            value = value.replace(mount["mountPath"], str(VOLUME))
+            value = value.replace(mount["mountPath"], str(volume))
         settings[variable["name"]] = expand(value)
-    return container, settings, [expand(argument) for argument in container.get("args", [])]
+    return settings, [expand(argument) for argument in container.get("args", [])]
 
 
 def kinds_of_probes(workload):
-    container = sidecar_of(workload)[0]
+    container = init_container(workload)
     return {probe: sorted(container[probe].keys() & {"exec", "httpGet", "tcpSocket", "grpc"}) for probe in PROBES if probe in container}
 
 
@@ -211,62 +205,86 @@ def passes(probe, sidecar):
 
 def check_probe(name, probe, sidecar):
     window = min(probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3), HANG_LIMIT_SECS)
-    has_passed = comes_true(lambda: passes(probe, sidecar), window)
-    check(has_passed, f"{name} passes", f"not within {window} s")
+    assert comes_true(lambda: passes(probe, sidecar), window), f"{name} passes within {window} s"
 
     if "exec" in probe:
         program = probe["exec"]["command"][0]
-        is_in_image = f'ENTRYPOINT ["{program}"]' in (NEW / "Dockerfile.scratch").read_text()
-        check(is_in_image, f"{name} calls what the image has", program)
-    return has_passed
+        assert f'ENTRYPOINT ["{program}"]' in (ROOT / "Dockerfile.scratch").read_text(), f"{name} calls what the image has"
 
 
 def check_mirrors(path, workload, sidecar):
     """The mirror's containers, if there are any, write a key to their volume. Each is run with --once, so that it ends."""
-    mirrors = [it for it in workload["spec"]["template"]["spec"]["initContainers"] if it["name"].startswith("gossip-mirror")]
+    mirrors = [it for it in pod_of(workload)["spec"]["initContainers"] if it["name"].startswith("gossip-mirror")]
 
     for container in mirrors:
-        volume = Path(tempfile.mkdtemp(dir=FILES))
-        [mount] = container["volumeMounts"]
-        arguments = [str(volume) if it == mount["mountPath"] else it for it in container["args"] if it != "--once"]
+        with tempfile.TemporaryDirectory() as volume:
+            [mount] = container["volumeMounts"]
+            arguments = [volume if it == mount["mountPath"] else it for it in container["args"] if it != "--once"]
 
-        sidecar.request("PUT", "/map/files/greeting", b"hello")
-        _, _, err = run(BINARY, [*arguments, "--once"], sidecar.settings)
-        check((volume / "greeting").exists(), f"{path}: {container['name']} writes its files", f"no file: {err}")
+            sidecar.request("PUT", "/map/files/greeting", b"hello")
+            _, _, complaint = run(BINARY, [*arguments, "--once"], sidecar.settings)
+            assert Path(volume, "greeting").exists(), f"{path}: {container['name']} writes its files: {complaint}"
 
 
-old, new = load(OLD), load(NEW)
-for path, objects in old.items():
-    pod_labels = labels_of_pods(objects)
-    compare(
-        f"{path}: all objects are known by the same",
-        {name: identity(it, pod_labels) for name, it in objects.items()},
-        {name: identity(it, pod_labels) for name, it in new[path].items()},
-    )
+@pytest.fixture(scope="module")
+def released(old_source, tmp_path_factory):
+    return load(old_source, old_source, tmp_path_factory.mktemp("deploy"))
 
-workloads = [(path, it) for path, objects in old.items() for it in objects.values() if it["kind"] in WORKLOADS]
 
-# After `kubectl rollout undo`, Kubernetes refuses a manifest in which a probe is of another kind.
-for path, workload in workloads:
-    successor = new[path][f"{workload['kind']} {workload['metadata']['name']}"]
-    compare(f"{path}: no probe changes its kind", kinds_of_probes(workload), kinds_of_probes(successor))
+@pytest.fixture(scope="module")
+def current(old_source, tmp_path_factory):
+    return load(ROOT, old_source, tmp_path_factory.mktemp("deploy"))
 
-for place, (path, workload) in enumerate(workloads, 1):
-    container, settings, arguments = sidecar_of(workload)
-    code, out, err = run(BINARY, ["sizing", *arguments], settings)
-    check(code == 0, f"{path}: all settings are accepted", err.decode())
-    if code:
-        continue
 
-    need, limit = out.decode().splitlines()[-1].split()[0], container["resources"]["limits"]["memory"]
-    check(int(need) <= int(limit.removesuffix("Mi")), f"{path}: its memory limit is enough", f"{need} of {limit}")
+@pytest.fixture
+def workloads(released):
+    """Each with its path."""
+    found = [(path, it) for path, objects in released.items() for it in objects.values() if it["kind"] in WORKLOADS]
+    assert found
+    return found
 
-    with Sidecar(BINARY, place, *confined(place, settings, arguments)) as sidecar:
-        passed = [check_probe(f"{path}: the {kind}", container[kind], sidecar) for kind in kinds_of_probes(workload)]
-        if all(passed):
+
+@pytest.fixture
+def volume(stage):
+    """For the Secret with the key, the socket and the snapshot."""
+    return stage.file("gossip.keys", run(BINARY, ["keygen"])[1].decode()).parent
+
+
+def test_all_objects_are_known_by_the_same(released, current):
+    found = []
+    for path, objects in released.items():
+        pod_labels = labels_of_pods(objects)
+        before = {name: identity(it, pod_labels) for name, it in objects.items()}
+        after = {name: identity(it, pod_labels) for name, it in current[path].items()}
+        found += differences(f"{path}: all objects are known by the same", before, after)
+
+    assert_deliberate(found)
+
+
+def test_no_probe_changes_its_kind(workloads, current):
+    """After `kubectl rollout undo`, Kubernetes refuses a manifest in which a probe is of another kind."""
+    found = []
+    for path, workload in workloads:
+        successor = current[path][name_of(workload)]
+        found += differences(f"{path}: no probe changes its kind", kinds_of_probes(workload), kinds_of_probes(successor))
+
+    assert_deliberate(found)
+
+
+def test_the_released_settings_fit_the_released_memory_limits(workloads, volume):
+    for path, workload in workloads:
+        settings, arguments = command_of(workload, volume)
+        code, out, complaint = run(BINARY, ["sizing", *arguments], settings)
+        assert code == 0, f"{path}: all settings are accepted: {complaint}"
+
+        need = out.decode().splitlines()[-1].split()[0]
+        limit = init_container(workload)["resources"]["limits"]["memory"]
+        assert int(need) <= int(limit.removesuffix("Mi")), f"{path}: its memory limit is enough"
+
+
+def test_the_released_probes_and_mirrors_work(workloads, volume):
+    for place, (path, workload) in enumerate(workloads, 1):
+        with Sidecar(BINARY, place, *confined(place, *command_of(workload, volume))) as sidecar:
+            for kind in kinds_of_probes(workload):
+                check_probe(f"{path}: the {kind}", init_container(workload)[kind], sidecar)
             check_mirrors(path, workload, sidecar)
-
-    # The other workloads have the same probes, and each would wait as long.
-    if not all(passed):
-        break
-finish("manifests")
