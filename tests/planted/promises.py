@@ -101,7 +101,7 @@ PROMISES = [
            '"HEAD", "/readyz")', '"HEAD", "/ready")'),
     Change("snapshots begin with another line", "test_snapshot.py", "its file is accepted", "src/core/disk/snapshot.rs",
            '= "gossip-sidecar snapshot 1"', '= "gossip-sidecar snapshot 2"'),
-    Change("journals begin with another line", "test_journal.py", "the journal overrides the snapshot", "src/core/disk/journal.rs",
+    Change("journals begin with another line", "test_journal.py", "its file is accepted", "src/core/disk/journal.rs",
            '"gossip-sidecar journal 1 "', '"gossip-sidecar journal 2 "'),
     Change("an offer to push is not understood", "test_push.py and pair", "travels by push", "src/core/wire/extension.rs",
            '"?news" => (words', '"?tidings" => (words'),
