@@ -4,4 +4,4 @@ JAVASCRIPT = ["clients/node", "tests/sessions", "tests/hygiene"]
 GO = ["clients/go", "tests/sessions"]
 
 # The Python that imports a framework.
-STRICT_PYTHON = ["clients/python/gossip_sidecar", "bench/django_requests.py", "tests/sessions/logins/typed.py"]
+STRICT_PYTHON = ["clients/python/gossip_sidecar", "tests/sessions/logins/typed.py"]
