@@ -7,8 +7,8 @@ import select
 import socket
 import subprocess
 
+import pytest
 from harness import HANG_LIMIT_SECS, ROOT
-from harness.report import assert_same
 from harness.stage import Stage
 from harness.wait import until
 
@@ -49,13 +49,12 @@ class Failure(Exception):
 
 @contextlib.contextmanager
 def fails(status, words="", without=None):
-    try:
+    with pytest.raises(Failure) as raised:
         yield
-    except Failure as failure:
-        assert failure.status == status and words in failure.reason, f"{failure} is not {status} with {words!r}"
-        assert not without or without not in failure.reason, f"{failure} has {without!r}"
-    else:
-        raise AssertionError(f"there was no error {status}")
+
+    assert raised.value.status == status
+    assert words in raised.value.reason
+    assert not without or without not in raised.value.reason
 
 
 class StandIn:
@@ -154,7 +153,7 @@ class Driver:
 
         until(f"callbacks for {list(expected)}", lambda: len(new_changes()) >= len(expected), new_changes)
         changes = new_changes()
-        assert_same((values_of(dict(changes)), len(changes)), (expected, len(expected)))
+        assert (values_of(dict(changes)), len(changes)) == (expected, len(expected))
         self.changes_seen += len(changes)
 
 

@@ -1,4 +1,4 @@
-// Lets scenarios.py use client.go. Driver in actors.py describes the lines that this reads and writes.
+// Lets test_scenarios.py use client.go. Driver in actors.py describes the lines that this reads and writes.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Lets scenarios.py use client.mjs. `Driver` in actors.py describes the lines that this reads and writes.
+// Lets test_scenarios.py use client.mjs. `Driver` in actors.py describes the lines that this reads and writes.
 
 import dns from "node:dns";
 import { existsSync, writeSync } from "node:fs";

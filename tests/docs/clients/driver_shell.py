@@ -1,4 +1,4 @@
-"""Lets scenarios.py use client.sh. `Driver` in actors.py describes the lines that this reads and writes."""
+"""Lets test_scenarios.py use client.sh. `Driver` in actors.py describes the lines that this reads and writes."""
 
 import json
 import os
