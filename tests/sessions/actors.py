@@ -1,4 +1,4 @@
-"""What a case works with: two pods with a shop in each, the network between them, and browsers."""
+"""What a test works with: two pods with a shop in each, the network between them, and browsers."""
 
 import contextlib
 import http.cookies
@@ -11,11 +11,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness import HANG_LIMIT_SECS
-from harness.report import assert_same
 from harness.sidecar import new_ip, request
 from harness.stage import Stage
 from harness.wait import until
-from tap import Tap
+
+from .tap import Tap
 
 PEER_PORT = 46747
 SHOP_PORT = 8000
@@ -102,7 +102,8 @@ class Shop:
     /count?cart=…           answers with the number of sessions that have this cart
     /logout-all?cart=…      logs those out, and answers with their number
 
-    Its variables are SECRETS, the first of which signs; AGE, which also makes each request renew the session; and LONGEST.
+    Its variables are SECRETS, the first of which signs; AGE, the idle timeout, which also makes each request renew the session; and
+    LONGEST, the absolute timeout.
     """
 
     def __init__(self, stage, sidecar, tap=None, **variables):
@@ -183,7 +184,7 @@ def log_out_at_last(browser, shop, query=""):
 
 
 class ShopStage(Stage):
-    """One run of a case, with one store."""
+    """One run of a test, with one store."""
 
     def __init__(self, binary, store):
         super().__init__(binary)
@@ -251,4 +252,5 @@ def write_large_values(sidecar):
 
 
 def assert_refused(cookies, *shops):
-    assert_same([cookie for cookie in cookies if any(shop.accepts(cookie) for shop in shops)], [])
+    accepted = [cookie for cookie in cookies if any(shop.accepts(cookie) for shop in shops)]
+    assert accepted == []

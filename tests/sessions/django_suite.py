@@ -1,25 +1,15 @@
 """Django's own tests of a session backend, from its source distribution, and those of what only this adapter does.
 
-Usage: tests/sessions/django_suite.py BINARY    Needs the Python of `.ci/install python-frameworks`.
-
-DJANGO_TESTS names the folder tests/ of another Django. The last line is the verdict: "django-suite: N passed, N failed".
+This is a program, which test_django.py runs beside a sidecar.
 """
 
 import asyncio
-import os
 import pickle
-import sys
 import unittest
-from pathlib import Path
 
 import django
 from django.conf import settings
-from harness import ROOT
 from harness.pages import block
-from harness.report import check, suite
-from harness.stage import Stage
-
-sys.path += [str(ROOT / "clients/python"), os.environ.get("DJANGO_TESTS") or str(Path(sys.prefix, "tests"))]
 
 settings.configure(
     SESSION_ENGINE="gossip_sidecar.django",
@@ -199,16 +189,6 @@ class AdaptersTests(TestCase):
         self.assertEqual((session.session_key, session.is_empty()), (key, False))
 
 
-def run(tests):
-    for test in unittest.defaultTestLoader.loadTestsFromTestCase(tests):
-        result = unittest.TestSuite([test]).run(unittest.TestResult())
-        check(result.wasSuccessful() and not result.skipped, test.id(), [*result.errors, *result.failures, *result.skipped])
-
-
-with suite("django-suite"), Stage(sys.argv[1]) as stage:
-    [sidecar] = stage.sidecars(1)
-    os.environ["GOSSIP_SIDECAR_URL"] = sidecar.url
+if __name__ == "__main__":
     management.call_command("migrate", verbosity=0)
-
-    run(DjangosTests)
-    run(AdaptersTests)
+    unittest.main()

@@ -1,4 +1,4 @@
-// What express-session documents for any caller of a store. packages.py runs this where the package is installed.
+// What express-session documents for any caller of a store. test_packages.py runs this where the package is installed.
 
 import assert from "node:assert/strict";
 import { EventEmitter } from "node:events";

@@ -1,12 +1,8 @@
-"""The rules of the stores, and how to remove each. cases.py then expects a case to fail."""
+"""The rules of the stores, and how to remove each. test_mutations.py then expects a test to fail."""
 
 import collections
 
-import framework_cases
-import login_cases
-import renewal_cases
-import search_cases
-import visitor_cases
+from . import test_frameworks, test_logins, test_renewals, test_searches, test_visitors
 
 PYTHON, PYTHON_LAYOUT = "python/gossip_sidecar/sessions.py", "python/gossip_sidecar/_session_layout.py"
 NODE, NODE_LAYOUT = "node/sessions.mjs", "node/session-layout.mjs"
@@ -14,83 +10,87 @@ GO, GO_LAYOUT = "go/sessions.go", "go/session_layout.go"
 DJANGO, FLASK = "python/gossip_sidecar/django.py", "python/gossip_sidecar/flask.py"
 EXPRESS, GORILLA = "node/express.mjs", "go/gorilla/store.go"
 
-# `failure` is the end of the case's message. Each edit is a store, a file in clients/, the text to replace, and what replaces it.
-Mutation = collections.namedtuple("Mutation", ["rule", "case", "failure", "edits"])
+# `failure` is a part of the assert that must fail, or of its message.
+# Each edit is a store, a file in clients/, the text to replace, and what replaces it.
+Mutation = collections.namedtuple("Mutation", ["rule", "test", "failure", "edits"])
+
+# That of `assert_refused`.
+REFUSAL = "accepted == []"
 
 MUTATIONS = [
-    Mutation("the marker", login_cases.a_save_across_a_partition_undoes_no_logout, "is not []", [
+    Mutation("the marker", test_logins.test_a_save_across_a_partition_undoes_no_logout, REFUSAL, [
         ("Flask", PYTHON_LAYOUT, "if has_marker and data", "if data"),
         ("Express", NODE_LAYOUT, "hasMarker && data", "data"),
         ("gorilla", GO_LAYOUT, "!hasMarker || !hasData", "!hasMarker && false || !hasData"),
     ]),
-    Mutation("the word `ended`", login_cases.a_logout_holds_where_a_busy_pod_lacks_the_session, "is not []", [
+    Mutation("the word `ended`", test_logins.test_a_logout_holds_where_a_busy_pod_lacks_the_session, REFUSAL, [
         ("Flask", PYTHON, 'self._client.put(keys.marker, "ended", ttl=LONGEST_TTL)', "pass"),
         ("Express", NODE, 'await this.#client.put(keys.marker, "ended"', 'if (false) await this.#client.put(keys.marker, "ended"'),
         ("gorilla", GO, 's.Client.Put(ctx, keys.marker, "ended"', 's.Client.Put(ctx, "elsewhere", "ended"'),
     ]),
-    Mutation("catching up before a renewal", renewal_cases.a_marker_that_is_due_undoes_no_logout_across_a_partition, "is not []", [
+    Mutation("catching up before a renewal", test_renewals.test_a_marker_that_is_due_undoes_no_logout_across_a_partition, REFUSAL, [
         ("Flask", PYTHON, 'self._catch_up("all", wait=_WRITE_WAIT_S)', "pass"),
         ("Express", NODE, 'await this.#catchUp("all", WRITE_WAIT_MS);', ""),
         ("gorilla", GO, 'err := s.catchUp(ctx, "all", writeWait)', "var err error"),
     ]),
-    Mutation("the fetch in catching up", renewal_cases.a_full_pod_renews_no_marker, "False is not True", [
+    Mutation("the fetch in catching up", test_renewals.test_a_full_pod_renews_no_marker, "< HOUR", [
         ("Flask", PYTHON, "self._client.delete(self._layout.absent_key,", "self._client.delete_prefix(self._layout.absent_key,"),
         ("Express", NODE, "delete(this.#layout.absentKey,", "deletePrefix(this.#layout.absentKey,"),
         ("gorilla", GO, "Delete(ctx, s.absentKey(),", "DeletePrefix(ctx, s.absentKey(),"),
     ]),
-    Mutation("the repeated deletion", renewal_cases.a_logout_that_crosses_a_renewal_holds, "is not []", [
+    Mutation("the repeated deletion", test_renewals.test_a_logout_that_crosses_a_renewal_holds, REFUSAL, [
         ("Flask", PYTHON, 'replicas="ready") == 0', 'replicas="ready") >= 0'),
         ("Express", NODE, "wait })) === 0", "wait })) >= 0"),
         ("gorilla", GO, "|| count == 0", "|| count >= 0"),
     ]),
-    Mutation("the renewal", renewal_cases.an_active_user_outlasts_the_marker, "is not [5, 4]", [
+    Mutation("the renewal", test_renewals.test_an_active_user_outlasts_the_marker, "== [5, 4]", [
         ("Flask", PYTHON, "(marker.ttl or 0) >= age", "True"),
         ("Express", NODE, "(marker.ttl ?? 0) >= age", "true"),
         ("gorilla", GO, "marker.TTL >= age", "true"),
     ]),
-    Mutation("the visitor's key", visitor_cases.a_visitor_has_one_short_key_until_the_cookie_returns, f"is not {[(True, 1)] * 4}", [
+    Mutation("the visitor's key", test_visitors.test_a_visitor_has_one_short_key_until_the_cookie_returns, "== [(True, 1)] * 4", [
         ("Django", DJANGO, "is_visitor=is_visitor", "is_visitor=False"),
         ("Flask", FLASK, "is_visitor=is_visitor", "is_visitor=False"),
         ("Express", EXPRESS, "id, isVisitor)", "id, false)"),
         ("gorilla", GORILLA, "s.Sessions.CreateVisitor", "s.Sessions.Create"),
     ]),
-    Mutation("the first return's wait", visitor_cases.a_first_return_on_each_pod_loses_no_write, "is not ['scarf', 'scarf']", [
+    Mutation("the first return's wait", test_visitors.test_a_first_return_on_each_pod_loses_no_write, '== ["scarf"] * 2', [
         ("Flask", PYTHON, 'self._write(keys.marker, "", marker_ttl)', "pass"),
         ("Express", NODE, 'await this.#write(keys.marker, "", markerTtl);', ""),
         ("gorilla", GO, 's.write(ctx, keys.marker, "", markerTTL, "")', "error(nil)"),
     ]),
-    Mutation("the first return's condition", visitor_cases.a_first_return_that_stalls_loses_no_write, "is not ['scarf', 'scarf']", [
+    Mutation("the first return's condition", test_visitors.test_a_first_return_that_stalls_loses_no_write, '== ["scarf"] * 2', [
         ("Flask", PYTHON, "if_absent=True", "if_absent=False"),
         ("Express", NODE, "ifAbsent: true", "ifAbsent: false"),
         ("gorilla", GO, "IfAbsent: true", "IfAbsent: false"),
     ]),
-    Mutation("the first return's last step", visitor_cases.a_first_return_that_stalls_undoes_no_logout, "is not ['', '']", [
+    Mutation("the first return's last step", test_visitors.test_a_first_return_that_stalls_undoes_no_logout, '== ["", ""]', [
         ("Flask", PYTHON, "self._client.delete_many([keys.marker, keys.data])", "pass"),
         ("Express", NODE, "await this.#client.deleteMany([keys.marker, keys.data]);", ""),
         ("gorilla", GO, "DeleteMany(ctx, []string{keys.marker, keys.data}, nil)", "DeleteMany(ctx, nil, nil)"),
     ]),
-    Mutation("catching up before a search", search_cases.logging_out_everywhere_first_catches_up, "is not (b'1', '')", [
+    Mutation("catching up before a search", test_searches.test_logging_out_everywhere_first_catches_up, '== (b"1", "")', [
         ("Flask", PYTHON, 'self._catch_up("ready")', "pass"),
         ("Express", NODE, 'await this.#catchUp("ready");', ""),
         ("gorilla", GO, 's.catchUp(ctx, "ready", 0)', "error(nil)"),
     ]),
-    Mutation("the check for changes", login_cases.a_request_that_changes_nothing_overwrites_nothing, "is not (b'hat', 'scarf')", [
+    Mutation("the check for changes", test_logins.test_a_request_that_changes_nothing_overwrites_nothing, '"hat", "scarf")', [
         ("Flask", FLASK, " - _FRAMEWORKS_KEYS", ""),
         ("Express", NODE, "before?.text !== wanted.text", "true"),
         ("gorilla", GORILLA, "unchanged != nil", "false"),
     ]),
-    Mutation("the held answer", framework_cases.a_save_that_fails_replaces_the_answer, "is not (500, None, True)", [
+    Mutation("the held answer", test_frameworks.test_a_save_that_fails_replaces_the_answer, "== (500, None, True)", [
         ("Express", "node/held-answer.mjs", "await store();", ""),
     ]),
-    Mutation("the hidden cookie", framework_cases.a_session_that_is_not_stored_sets_no_cookie, "is not (200, None)", [
+    Mutation("the hidden cookie", test_frameworks.test_a_session_that_is_not_stored_sets_no_cookie, "== (200, None)", [
         ("Express", EXPRESS, "if (isHidden())", "if (false)"),
     ]),
-    Mutation("the read before a cookie", login_cases.a_request_from_before_a_login_does_not_undo_it, "False is not True", [
+    Mutation("the read before a cookie", test_logins.test_a_request_from_before_a_login_does_not_undo_it, '"Set-Cookie"] is None', [
         ("Flask", PYTHON, "not session_in(self._client.entries_of(keys), keys)", "False"),
         ("Express", NODE, "sendsCookie && ", "false && "),
         ("gorilla", GO, "sessionIn(found, keys) == nil", "len(found) < 0"),
     ]),
-    Mutation("tolerating a timeout", login_cases.a_timeout_fails_no_request_that_changes_nothing, "400 is not 200", [
+    Mutation("tolerating a timeout", test_logins.test_a_timeout_fails_no_request_that_changes_nothing, "400 == 200", [
         ("Django", DJANGO, "not session.has_timed_out()", "True"),
     ]),
 ]

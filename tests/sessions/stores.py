@@ -1,11 +1,14 @@
 """Makes a shop for each session store, from a folder such as clients/ and one such as shops/."""
 
+import fcntl
 import os
 import shutil
 import sys
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
+from harness import TARGET
 from harness.commands import run
 
 HERE = Path(__file__).resolve().parent
@@ -15,6 +18,30 @@ SHOPS = HERE / "shops"
 NODE_PATH = os.environ.get("NODE_MODULES") or f"{HERE}/stand-in:/usr/share/nodejs"
 # GORILLA names another folder with sessions/ and securecookie/.
 GORILLA = Path(os.environ.get("GORILLA") or "/usr/share/gocode/src/github.com/gorilla")
+# All workers and runs share it, since an empty one costs Go many seconds.
+GO_CACHE = TARGET / "go-cache"
+
+LANGUAGES = {
+    "Django": "python",
+    "Flask": "python",
+    "Flask with pop": "python",
+    "Flask-Login": "python",
+    "Express": "node",
+    "Passport": "node",
+    "gorilla": "go",
+}
+
+# For a test that does not depend on how an application logs out.
+ONE_OF_EACH = ["Django", "Flask", "Express", "gorilla"]
+
+
+def id_of(name):
+    """`-k` can match no space."""
+    return name.replace(" ", "-").replace("`", "").replace("'", "")
+
+
+def for_stores(*names):
+    return pytest.mark.parametrize("store", names, indirect=True, ids=id_of)
 
 
 @dataclass
@@ -25,7 +52,7 @@ class Store:
 
 
 def python_stores(clients, folder, shops=SHOPS):
-    # Making the database takes seconds, so all shops of a run share it.
+    # Making the database takes seconds, so the shops in neighbouring folders share it.
     database = folder.parent / "users.db"
     variables = {"PYTHONPATH": str(clients / "python"), "PYTHONDONTWRITEBYTECODE": "1", "DATABASE": str(database)}
     django, flask = ([sys.executable, shops / f"{name}_shop.py"] for name in ["django", "flask"])
@@ -65,15 +92,18 @@ def go_stores(clients, folder, shops=SHOPS):
 
 
 def go_variables(folder):
-    """Go needs a folder for its cache even where HOME is not set. All programs of a run share it."""
-    return {"GOPROXY": "off", "GOFLAGS": "-mod=mod", "GOPATH": str(folder / "path"), "GOCACHE": str(folder.parent / "go-cache")}
+    return {"GOPROXY": "off", "GOFLAGS": "-mod=mod", "GOPATH": str(folder / "path"), "GOCACHE": str(GO_CACHE)}
 
 
 def prepare_go_module(folder):
     """An application's module, with gorilla's from Debian. Returns a function that runs `go` there."""
 
     def go(*arguments):
-        return run("go", *arguments, cwd=folder, env=os.environ | go_variables(folder))
+        # One at a time, or each worker would compile what the cache lacks.
+        GO_CACHE.mkdir(parents=True, exist_ok=True)
+        with (GO_CACHE / "lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            return run("go", *arguments, cwd=folder, env=os.environ | go_variables(folder))
 
     go("mod", "init", "shop")
     for name in ["sessions", "securecookie"]:

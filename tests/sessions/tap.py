@@ -1,4 +1,4 @@
-"""A proxy between a shop and its sidecar, with which a case forces a race."""
+"""A proxy between a shop and its sidecar, with which a test forces a race."""
 
 import http.server
 import re

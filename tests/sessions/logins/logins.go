@@ -1,4 +1,4 @@
-// Sessions without a framework. packages.py describes the arguments.
+// Sessions without a framework. test_packages.py describes the arguments.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// `Sessions` without a framework. packages.py describes the arguments. It compiles this against the package's types, and runs it.
+// `Sessions` without a framework. test_packages.py describes the arguments. It compiles this against the package's types, and runs it.
 
 import { Client, type Entry, SessionEnded, Sessions, Status } from "gossip-sidecar";
 import type { SessionStore } from "gossip-sidecar/express";

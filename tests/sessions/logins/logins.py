@@ -1,4 +1,4 @@
-"""`Sessions` without a framework. packages.py describes the arguments, and runs the same in Node and Go."""
+"""`Sessions` without a framework. test_packages.py describes the arguments, and runs the same in Node and Go."""
 
 import sys
 

@@ -6,14 +6,13 @@ import sys
 from pathlib import Path
 from urllib.parse import urlencode
 
-from actors import DAY, HOUR, SHOP_PORT, Browser, log_in
-from catalog import case
 from harness import ROOT
 from harness.pages import block
-from harness.report import assert_same
 from harness.sidecar import new_ip, request
 from harness.wait import until
-from stores import HERE, link_node_modules
+
+from .actors import DAY, HOUR, SHOP_PORT, Browser, log_in
+from .stores import HERE, for_stores, link_node_modules
 
 PAGE = "clients/README.md"
 ANN = {"name": "ann", "password": "right"}
@@ -65,37 +64,37 @@ def check_repeated_logout(stage, customer, here, there):
     with stage.network.cut():
         for _ in range(2):
             response = customer.ask(here, "POST", "/logout")
-            assert_same((response.status, b"not confirmed" in response.body, customer.cookies), (503, True, thief.cookies))
+            assert (response.status, b"not confirmed" in response.body, customer.cookies) == (503, True, thief.cookies)
 
     until("the logout succeeds", lambda: customer.ask(here, "POST", "/logout").status == 302)
-    assert_same([thief.is_logged_in(ip) for ip in [there, here]], [False, False])
+    assert [thief.is_logged_in(ip) for ip in [there, here]] == [False, False]
 
 
-@case(stores="^Flask$")
-def the_manuals_flask_shop_works(stage):
+@for_stores("Flask")
+def test_the_manuals_flask_shop_works(stage):
     stage.file("shop.py", block(PAGE, "# shop.py"))
     stage.file("users.py", 'def check_password(form): return form["password"] == "right" and form["name"]')
     variables = stage.store.variables | {"PYTHONPATH": f"{stage.store.variables['PYTHONPATH']}:{HERE}/shops"}
     here, there = start_in_two_pods(stage, [sys.executable, stage.file("server.py", FLASK_SERVER)], variables)
 
     phone, laptop, bob = Customer(), Customer(), Customer()
-    assert_same(phone.ask(here, "POST", "/login", ANN | {"password": "wrong"}).status, 401)
+    assert phone.ask(here, "POST", "/login", ANN | {"password": "wrong"}).status == 401
     for customer, form in [(phone, ANN), (laptop, ANN), (bob, ANN | {"name": "bob"})]:
         customer.ask(here, "POST", "/login", form)
         assert customer.is_logged_in(there)
 
-    assert_same(phone.ask(here, "POST", "/logout-everywhere").status, 302)
-    assert_same([it.is_logged_in(there) for it in [phone, laptop, bob]], [False, False, True])
+    assert phone.ask(here, "POST", "/logout-everywhere").status == 302
+    assert [it.is_logged_in(there) for it in [phone, laptop, bob]] == [False, False, True]
     check_repeated_logout(stage, bob, here, there)
 
     phone.ask(here, "POST", "/login", ANN)
     with stage.network.cut():
         response = phone.ask(here, "POST", "/logout-everywhere")
-    assert_same((response.status, b"may still be logged in" in response.body), (503, True))
+    assert (response.status, b"may still be logged in" in response.body) == (503, True)
 
 
-@case(stores="Express")
-def the_manuals_express_shop_works(stage):
+@for_stores("Express")
+def test_the_manuals_express_shop_works(stage):
     node, shop, *_ = stage.store.command
     stage.file("users.mjs", 'export const checkPassword = (form) => (form.password === "right" ? form.name : null);')
     (stage.folder / "node_modules").mkdir()
@@ -106,7 +105,7 @@ def the_manuals_express_shop_works(stage):
     ann = Customer()
     token = re.search('name="token" value="(.*?)"', ann.home_page(here))[1]
     for form, status in [(ANN, 403), (ANN | {"token": token, "password": "wrong"}, 401), (ANN | {"token": token}, 302)]:
-        assert_same(ann.ask(there, "POST", "/login", form).status, status)
+        assert ann.ask(there, "POST", "/login", form).status == status
     assert ann.is_logged_in(here)
 
     assert ann.home_page(here).startswith("The shop")
@@ -121,8 +120,8 @@ def rounded_down(number):
     return f"{int(number // unit * unit):,}".replace(",", " ")
 
 
-@case(stores="Django")
-def the_manual_has_the_room_that_sessions_take(stage):
+@for_stores("Django")
+def test_the_manual_has_the_room_that_sessions_take(stage):
     shop = stage.one_shop()
 
     def bytes_of(action):

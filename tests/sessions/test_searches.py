@@ -1,9 +1,8 @@
-"""Cases of finding sessions by their data, and of logging those out."""
+"""Tests of finding sessions by their data, and of logging those out."""
 
-from actors import Browser, Shop, assert_refused, log_in, visit, write_large_values
-from catalog import ONE_OF_EACH, case
-from harness.report import assert_same
-from tap import Tap
+from .actors import Browser, Shop, assert_refused, log_in, visit, write_large_values
+from .stores import ONE_OF_EACH, for_stores
+from .tap import Tap
 
 LOG_OUT_HATS = "/logout-all?cart=hat"
 
@@ -15,34 +14,34 @@ def log_in_with(shop, cart):
     return browser.cookie
 
 
-@case(stores=ONE_OF_EACH)
-def a_full_pod_claims_no_logout_that_it_cannot_check(stage):
+@for_stores(*ONE_OF_EACH)
+def test_a_full_pod_claims_no_logout_that_it_cannot_check(stage):
     small, large = stage.small_and_large_shop()
     known = log_in_with(small, "scarf")
     stage.overfill_small_pod()
 
     Browser().do(large, "/visit", "POST")
-    assert_same((Browser().do(small, "/count?cart=hat"), Browser().do(large, "/count?cart=hat")), ("0", "1"))
-    assert_same(Browser().get(small, LOG_OUT_HATS).status, 500)
+    assert (Browser().do(small, "/count?cart=hat"), Browser().do(large, "/count?cart=hat")) == ("0", "1")
+    assert Browser().get(small, LOG_OUT_HATS).status == 500
 
     # The keys are deleted, but this pod cannot learn whether they have stayed away.
-    assert_same(Browser(known).get(small, "/logout").status, 500)
+    assert Browser(known).get(small, "/logout").status == 500
     assert_refused([known], small, large)
 
 
-@case(stores=ONE_OF_EACH)
-def logging_out_everywhere_fails_beside_a_dead_pod_even_if_nothing_is_found(stage):
+@for_stores(*ONE_OF_EACH)
+def test_logging_out_everywhere_fails_beside_a_dead_pod_even_if_nothing_is_found(stage):
     living, dead = stage.two_shops()
     cookie = log_in_with(living, "hat")
     dead.sidecar.crash()
 
-    assert_same(Browser().get(living, LOG_OUT_HATS).status, 500)
+    assert Browser().get(living, LOG_OUT_HATS).status == 500
     assert_refused([cookie], living)
-    assert_same(Browser().get(living, LOG_OUT_HATS).status, 500)
+    assert Browser().get(living, LOG_OUT_HATS).status == 500
 
 
-@case(stores=ONE_OF_EACH)
-def logging_out_everywhere_first_catches_up(stage):
+@for_stores(*ONE_OF_EACH)
+def test_logging_out_everywhere_first_catches_up(stage):
     first, second = stage.two_pods(2, {}, {})
     here, there = Shop(stage, first, Tap(stage, first)), Shop(stage, second)
 
@@ -50,14 +49,14 @@ def logging_out_everywhere_first_catches_up(stage):
         write_large_values(there.sidecar)
         browser = Browser()
         browser.do(there, "/visit", "POST")
-        assert_same(here.entries(), {})
+        assert here.entries() == {}
         logout = stage.begin(Browser(), here, LOG_OUT_HATS)
 
-    assert_same((logout.result().body, there.cart_of(browser.cookie)), (b"1", ""))
+    assert (logout.result().body, there.cart_of(browser.cookie)) == (b"1", "")
 
 
-@case(stores=ONE_OF_EACH)
-def sessions_are_found_and_logged_out_by_their_data(stage):
+@for_stores(*ONE_OF_EACH)
+def test_sessions_are_found_and_logged_out_by_their_data(stage):
     here, there = stage.two_shops()
     phone = log_in_with(here, "hat")
 
@@ -69,8 +68,8 @@ def sessions_are_found_and_logged_out_by_their_data(stage):
         here.sidecar.put(f"sessions/{number:022}/d", value, "ttl=1h")
 
     laptop, other, visitor = log_in_with(there, "hat"), log_in_with(here, "scarf"), visit(here).cookie
-    assert_same([Browser().do(here, f"/count?cart={cart}") for cart in ["hat", "scarf", "cap"]], ["153", "1", "0"])
+    assert [Browser().do(here, f"/count?cart={cart}") for cart in ["hat", "scarf", "cap"]] == ["153", "1", "0"]
 
-    assert_same([Browser().do(here, LOG_OUT_HATS) for _ in range(2)], ["153", "0"])
+    assert [Browser().do(here, LOG_OUT_HATS) for _ in range(2)] == ["153", "0"]
     assert_refused([phone, laptop], there, here)
-    assert_same((there.cart_of(visitor), there.cart_of(other), len(there.entries())), ("", "scarf", 2))
+    assert (there.cart_of(visitor), there.cart_of(other), len(there.entries())) == ("", "scarf", 2)

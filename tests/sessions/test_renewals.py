@@ -1,6 +1,8 @@
-"""Cases of the marker's renewal, and of the logouts that it must not undo."""
+"""Tests of the marker's renewal, and of the logouts that it must not undo."""
 
-from actors import (
+from harness.wait import until
+
+from .actors import (
     DAY,
     HOUR,
     Browser,
@@ -10,10 +12,8 @@ from actors import (
     log_out_at_last,
     write_large_values,
 )
-from catalog import ONE_OF_EACH, case
-from harness.report import assert_same
-from harness.wait import until
-from tap import Tap
+from .stores import ONE_OF_EACH, for_stores
+from .tap import Tap
 
 
 def make_marker_due(shop):
@@ -23,8 +23,8 @@ def make_marker_due(shop):
     return marker
 
 
-@case(stores=ONE_OF_EACH)
-def a_marker_that_is_due_undoes_no_logout_across_a_partition(stage):
+@for_stores(*ONE_OF_EACH)
+def test_a_marker_that_is_due_undoes_no_logout_across_a_partition(stage):
     ready, lone = stage.two_shops(ready_count=1)
     browser = log_in(ready)
     cookie = browser.cookie
@@ -33,15 +33,15 @@ def a_marker_that_is_due_undoes_no_logout_across_a_partition(stage):
     with stage.network.cut():
         log_out_at_last(browser, ready)
         write_large_values(ready.sidecar)
-        assert_same(Browser(cookie).do(lone, "/save?cart=later"), "later")
+        assert Browser(cookie).do(lone, "/save?cart=later") == "later"
     Browser(cookie).get(lone, "/save?cart=as-it-heals")
 
     stage.converge()
     assert_refused([cookie], ready, lone)
 
 
-@case(stores=ONE_OF_EACH)
-def a_full_pod_renews_no_marker(stage):
+@for_stores(*ONE_OF_EACH)
+def test_a_full_pod_renews_no_marker(stage):
     small, large = stage.small_and_large_shop()
     browser = log_in(small)
     browser.do(small, "/save?cart=hat")
@@ -50,11 +50,11 @@ def a_full_pod_renews_no_marker(stage):
 
     browser.do(small, "/save?cart=cap")
     until("the large pod has the save", lambda: "cap" in str(large.entries()))
-    assert_same(small.ttls_of_login()[0] < HOUR, True)
+    assert small.ttls_of_login()[0] < HOUR
 
 
-@case(stores=ONE_OF_EACH)
-def a_logout_that_crosses_a_renewal_holds(stage):
+@for_stores(*ONE_OF_EACH)
+def test_a_logout_that_crosses_a_renewal_holds(stage):
     here, there = stage.two_tapped_shops()
     cookie = log_in(here).cookie
     marker = make_marker_due(here)
@@ -74,12 +74,12 @@ def a_logout_that_crosses_a_renewal_holds(stage):
     write_large_values(there.sidecar)
 
     stage.network.is_flowing.set()
-    assert_same([logout.result().status for logout in logouts], [200])
+    assert [logout.result().status for logout in logouts] == [200]
     assert_refused([cookie], there, here)
 
 
-@case(stores=ONE_OF_EACH)
-def a_logout_fails_if_the_keys_never_stay_away(stage):
+@for_stores(*ONE_OF_EACH)
+def test_a_logout_fails_if_the_keys_never_stay_away(stage):
     [sidecar] = stage.sidecars(1)
     shop = Shop(stage, sidecar, Tap(stage, sidecar))
     browser = log_in(shop)
@@ -88,25 +88,24 @@ def a_logout_fails_if_the_keys_never_stay_away(stage):
     for _ in range(100):
         shop.tap.before("DELETE", lambda: sidecar.put(marker, "", "ttl=1h"))
     response = browser.get(shop, "/logout")
-    assert_same((response.status, b"after 8 deletions" in response.body, browser.cookie), (500, True, cookie))
-    assert_same(len(shop.tap.actions), 100 - 8)
+    assert (response.status, b"after 8 deletions" in response.body, browser.cookie) == (500, True, cookie)
+    assert len(shop.tap.actions) == 100 - 8
 
 
-@case
-def an_active_user_outlasts_the_marker(stage):
+def test_an_active_user_outlasts_the_marker(stage):
     shop = stage.one_shop(AGE=str(4 * DAY))
     browser = log_in(shop)
     make_marker_due(shop)
 
     browser.do(shop, "/save?cart=scarf")
-    assert_same([round(ttl / DAY) for ttl in shop.ttls_of_login()], [5, 4])
+    assert [round(ttl / DAY) for ttl in shop.ttls_of_login()] == [5, 4]
 
 
-@case(stores=ONE_OF_EACH)
-def with_a_longest_life_no_marker_is_renewed(stage):
+@for_stores(*ONE_OF_EACH)
+def test_with_an_absolute_timeout_no_marker_is_renewed(stage):
     shop = stage.one_shop(LONGEST=str(2 * DAY))
     browser = log_in(shop)
     make_marker_due(shop)
 
     browser.do(shop, "/save?cart=scarf")
-    assert_same(shop.ttls_of_login()[0] < HOUR, True)
+    assert shop.ttls_of_login()[0] < HOUR

@@ -1,26 +1,18 @@
-"""What only the store for Flask does: telling logins and logouts from what a request has done to its session.
-
-Usage: tests/sessions/flask_suite.py BINARY    Needs the Python of `.ci/install python-frameworks`.
-
-The last line is the verdict: "flask-suite: N passed, N failed".
-"""
-
-import functools
-import os
-import sys
+"""What only the store for Flask does: telling logins and logouts from what a request has done to its session."""
 
 import flask
 import flask_login
+import pytest
 from flask import session
 from harness import ROOT
 from harness.pages import inline_code
-from harness.report import check, run_tests, same, suite, tests_in
-from harness.stage import Stage
 
-sys.path.append(str(ROOT / "clients/python"))
+with pytest.MonkeyPatch.context() as patch:
+    patch.syspath_prepend(ROOT / "clients/python")
+    from gossip_sidecar import Client
+    from gossip_sidecar.flask import SessionInterface
 
-from gossip_sidecar import Client
-from gossip_sidecar.flask import SessionInterface
+pytestmark = pytest.mark.usefixtures("sidecar")
 
 
 class Ann(flask_login.UserMixin):
@@ -57,34 +49,31 @@ class Application:
         return self.ask(cookie, lambda: session.get(key))[1]
 
 
-def error_of(function):
-    try:
-        function()
-    except TypeError as error:
-        return str(error)
-    return "there is no error"
+def test_without_flask_login_no_key_is_guessed():
+    with pytest.raises(TypeError, match="user_keys"):
+        Application().read(None, "cart")
 
 
-def test_no_key_is_guessed():
-    error = error_of(lambda: Application().read(None, "cart"))
-    check("user_keys" in error, "without Flask-Login or a key, the first request asks for the key", error)
-    check(Application(user_keys=[]).assign(None, cart="hat"), "an application without logins names none")
+def test_an_application_without_logins_names_no_key():
+    assert Application(user_keys=[]).assign(None, cart="hat")
 
-    error = error_of(lambda: Application(user_keys=["user"]).assign(None, user={"sub": "ann"}))
-    check("user.sub" in error, "a login that sets a whole dict asks for its member", error)
+
+def test_a_login_that_sets_a_whole_dict_asks_for_its_member():
+    with pytest.raises(TypeError, match=r"user\.sub"):
+        Application(user_keys=["user"]).assign(None, user={"sub": "ann"})
 
 
 def test_a_member_of_a_dict():
     shop = Application(user_keys=["user.sub"])
     visitor = shop.assign(None, cart="hat")
     ann = shop.assign(visitor, user={"sub": "ann", "token": 1})
-    same("a login ends the id from before it", (shop.read(visitor, "cart"), shop.read(ann, "cart")), ("None", "'hat'"))
-    same("a refreshed profile keeps the id", shop.assign(ann, user={"sub": "ann", "token": 2}), ann)
+    assert (shop.read(visitor, "cart"), shop.read(ann, "cart")) == ("None", "'hat'"), "a login ends the id from before it"
+    assert shop.assign(ann, user={"sub": "ann", "token": 2}) == ann, "a refreshed profile keeps the id"
 
     bob = shop.assign(ann, user={"sub": "bob"})
-    same("another user's login does not", shop.read(ann, "user"), "None")
+    assert shop.read(ann, "user") == "None", "another user's login does not"
     shop.ask(bob, lambda: session.pop("user"))
-    same("removing the dict is a logout", shop.read(bob, "cart"), "None")
+    assert shop.read(bob, "cart") == "None", "removing the dict is a logout"
 
 
 def test_strong_protection():
@@ -95,12 +84,12 @@ def test_strong_protection():
         return flask_login.current_user.is_authenticated
 
     visitor, _ = shop.ask(None, page)
-    same("a visitor keeps the id", shop.ask(visitor, page), (visitor, "False"))
+    assert shop.ask(visitor, page) == (visitor, "False"), "a visitor keeps the id"
 
     ann, _ = shop.ask(visitor, lambda: flask_login.login_user(Ann()))
-    same("a user stays logged in", shop.ask(ann, page), (ann, "True"))
+    assert shop.ask(ann, page) == (ann, "True"), "a user stays logged in"
 
-    same("a logout sticks", (shop.ask(ann, flask_login.logout_user)[0] != ann, shop.ask(ann, page)[1]), (True, "False"))
+    assert (shop.ask(ann, flask_login.logout_user)[0] != ann, shop.ask(ann, page)[1]) == (True, "False"), "a logout sticks"
 
 
 def test_strong_protection_logs_nobody_out_where_the_session_is_missing():
@@ -111,9 +100,9 @@ def test_strong_protection_logs_nobody_out_where_the_session_is_missing():
     logouts = []
     shop.app.session_interface._sessions.log_out = logouts.append
     shop.ask(ann, lambda: (session.update(token="token"), flask_login.current_user.is_authenticated))
-    same("a page on a pod that lacks the session is no logout", logouts, [])
+    assert logouts == [], "a page on a pod that lacks the session is no logout"
     shop.ask(ann, flask_login.logout_user)
-    same("logout_user is one", logouts, [ann])
+    assert logouts == [ann], "logout_user is one"
 
 
 def test_only_a_new_token_ends_a_remember_cookie():
@@ -127,37 +116,31 @@ def test_only_a_new_token_ends_a_remember_cookie():
         count = shop.app.session_interface.log_out_all(lambda data: data.get("_user_id") == "ann")
         return count, device.get("/", environ_base={"test.view": lambda: flask_login.current_user.is_authenticated}).text
 
-    same("a remember cookie logs its device in again", log_out_everywhere(), (1, "True"))
+    assert log_out_everywhere() == (1, "True"), "a remember cookie logs its device in again"
     user.id = "another token"
-    same("but not once the token is replaced", log_out_everywhere(), (1, "False"))
+    assert log_out_everywhere() == (1, "False"), "but not once the token is replaced"
 
 
-def test_an_assignment_is_written():
+@pytest.mark.parametrize("key", ["room", "_room"])
+def test_the_later_of_two_assignments_wins_also_with_the_value_that_it_has_loaded(key):
     shop = Application(user_keys=[])
     cookie = shop.assign(None, room="a", _room="a")
 
-    def overtaken(key):
+    def overtaken():
         with shop.app.app_context():
             shop.assign(cookie, **{key: "b"})
         session[key] = "a"
 
-    for key in ["room", "_room"]:
-        shop.ask(cookie, functools.partial(overtaken, key))
-        same(f"the later of two assignments to {key} wins, also with the value that it has loaded", shop.read(cookie, key), "'a'")
+    shop.ask(cookie, overtaken)
+    assert shop.read(cookie, key) == "'a'"
 
 
 def test_a_logout_without_the_cookie_removes_none():
     response = Application(user_keys=[]).app.test_client().get("/", environ_base={"test.view": lambda: session.clear()})
-    same("another site cannot remove the cookie", response.headers.get("Set-Cookie"), None)
+    assert response.headers.get("Set-Cookie") is None, "another site cannot remove the cookie"
 
 
 def test_the_manuals_line_for_unit_tests():
     shop = Application(client=Client("/no/such/socket"), user_keys=["user_id"])
     exec(inline_code("clients/README.md", "SecureCookieSessionInterface"), {"app": shop.app, "flask": flask})  # noqa: S102
-    same("unit tests need no sidecar", shop.read(shop.assign(None, user_id=7), "user_id"), "7")
-
-
-with suite("flask-suite"), Stage(sys.argv[1]) as stage:
-    [sidecar] = stage.sidecars(1)
-    os.environ["GOSSIP_SIDECAR_URL"] = sidecar.url
-    run_tests(tests_in(globals()))
+    assert shop.read(shop.assign(None, user_id=7), "user_id") == "7", "unit tests need no sidecar"

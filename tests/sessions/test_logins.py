@@ -1,4 +1,4 @@
-"""Cases of logins, saves and logouts, which every store must pass."""
+"""Tests of logins, saves and logouts, which every store must pass."""
 
 import json
 import random
@@ -7,17 +7,14 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from actors import DAY, HOUR, Browser, Shop, assert_refused, log_in, log_out_at_last
-from catalog import ONE_OF_EACH, case
-from harness.report import assert_same
 from harness.wait import until, until_same
-from tap import Tap
 
-# --- the cases that wait for timeouts come first -----------------------------------------------------------------------------------------
+from .actors import DAY, HOUR, Browser, Shop, assert_refused, log_in, log_out_at_last
+from .stores import ONE_OF_EACH, for_stores
+from .tap import Tap
 
 
-@case
-def a_logout_holds_where_a_busy_pod_lacks_the_session(stage):
+def test_a_logout_holds_where_a_busy_pod_lacks_the_session(stage):
     ready, lone = stage.two_shops(ready_count=1, MAX_STORE_BYTES="256KiB")
     junk = iter(range(10_000))
     until("the share is full", lambda: ready.sidecar.request("DELETE", f"/map/{next(junk):040}").headers["Remembered"], poll_secs=0)
@@ -25,7 +22,7 @@ def a_logout_holds_where_a_busy_pod_lacks_the_session(stage):
     with stage.network.cut():
         browser = log_in(lone)
         cookie = browser.cookie
-        assert_same((lone.accepts(cookie), ready.accepts(cookie)), (True, False))
+        assert (lone.accepts(cookie), ready.accepts(cookie)) == (True, False)
 
         log_out_at_last(browser, ready, "token")
         assert lone.accepts(cookie), "the partition leaks"
@@ -34,22 +31,20 @@ def a_logout_holds_where_a_busy_pod_lacks_the_session(stage):
     assert_refused([cookie], ready, lone)
 
 
-@case
-def a_save_across_a_partition_undoes_no_logout(stage):
+def test_a_save_across_a_partition_undoes_no_logout(stage):
     ready, lone = stage.two_shops(ready_count=1)
     browser = log_in(ready)
     tab = Browser(browser.cookie)
 
     with stage.network.cut():
         log_out_at_last(browser, ready)
-        assert_same(tab.do(lone, "/save?cart=later"), "later")
+        assert tab.do(lone, "/save?cart=later") == "later"
 
     stage.converge()
     assert_refused([tab.cookie], ready, lone)
 
 
-@case
-def a_logout_that_fails_keeps_the_cookie_and_can_be_repeated(stage):
+def test_a_logout_that_fails_keeps_the_cookie_and_can_be_repeated(stage):
     here, there = stage.two_shops()
     browser = log_in(here)
     cookie = browser.cookie
@@ -58,61 +53,57 @@ def a_logout_that_fails_keeps_the_cookie_and_can_be_repeated(stage):
         # The second attempt meets a pod that no longer has the session.
         for _ in range(2):
             response = browser.get(here, "/logout")
-            assert_same((response.status, b"504" in response.body, browser.cookie), (500, True, cookie))
+            assert (response.status, b"504" in response.body, browser.cookie) == (500, True, cookie)
         assert there.accepts(cookie), "the partition leaks"
 
     log_out_at_last(browser, here)
     assert_refused([cookie], there, here)
 
 
-@case
-def a_pod_that_lacks_a_session_leaves_its_cookie_alone(stage):
+def test_a_pod_that_lacks_a_session_leaves_its_cookie_alone(stage):
     here, there = stage.two_shops()
     with stage.network.cut():
         browser = log_in(here)
-        assert_same(browser.get(there, "/me").status, 401)
+        assert browser.get(there, "/me").status == 401
 
     stage.converge()
     browser.do(there, "/me")
 
 
-@case
-def beside_a_dead_pod_only_a_logout_fails(stage):
+def test_beside_a_dead_pod_only_a_logout_fails(stage):
     living, dead = stage.two_shops()
     browser = Browser()
     browser.do(living, "/visit")
 
     dead.sidecar.crash()
-    assert_same(living.sidecar.status("PUT", "/map/probe?replicas=ready&wait=1s"), 504)
-    assert_same(browser.do(living, "/login"), "hat")
+    assert living.sidecar.status("PUT", "/map/probe?replicas=ready&wait=1s") == 504
+    assert browser.do(living, "/login") == "hat"
     browser.do(living, "/save?cart=scarf")
-    assert_same(browser.do(living, "/me"), "scarf")
+    assert browser.do(living, "/me") == "scarf"
 
-    assert_same(browser.get(living, "/logout").status, 500)
+    assert browser.get(living, "/logout").status == 500
     assert_refused([browser.cookie], living)
 
 
-@case
-def a_session_ends_when_idle_and_each_request_renews_it(stage):
+def test_a_session_ends_at_its_idle_timeout_and_each_request_renews_it(stage):
     shop = stage.one_shop(AGE="5")
     idle, busy = log_in(shop), log_in(shop)
 
     # The idle one's data is the only key that expires.
     until("one session has expired", lambda: busy.do(shop, "/me") == "" and len(shop.entries()) < 4, poll_secs=0.1)
     time.sleep(1)
-    assert_same((shop.accepts(idle.cookie), shop.accepts(busy.cookie)), (False, True))
+    assert (shop.accepts(idle.cookie), shop.accepts(busy.cookie)) == (False, True)
 
 
-@case
-def no_renewal_outlasts_the_longest_life(stage):
+def test_no_renewal_outlasts_the_absolute_timeout(stage):
     shop = stage.one_shop(AGE=str(HOUR), LONGEST="5")
     browser = log_in(shop)
     browser.do(shop, "/save?cart=scarf")
     until("the session ends", lambda: not shop.accepts(browser.cookie), poll_secs=0.2)
 
 
-@case(stores="Django")
-def a_timeout_fails_no_request_that_changes_nothing(stage):
+@for_stores("Django")
+def test_a_timeout_fails_no_request_that_changes_nothing(stage):
     shop = stage.one_shop(AGE=str(HOUR), LONGEST="5")
     browser = log_in(shop)
     marker, _ = shop.keys_of_login()
@@ -120,12 +111,11 @@ def a_timeout_fails_no_request_that_changes_nothing(stage):
 
     until("the session ends", lambda: marker not in shop.entries(), poll_secs=0.2)
     shop.sidecar.put("gate", "open")
-    assert_same(reader.result().status, 200)
+    assert reader.result().status == 200
     assert_refused({browser.cookie} - {None}, shop)
 
 
-@case
-def a_second_tab_undoes_no_logout(stage):
+def test_a_second_tab_undoes_no_logout(stage):
     shops = stage.two_shops()
     cookies = set()
 
@@ -154,8 +144,7 @@ def a_second_tab_undoes_no_logout(stage):
     assert_refused(cookies, *shops)
 
 
-@case
-def a_save_that_beats_the_deletion_of_the_data_leaves_nothing_behind(stage):
+def test_a_save_that_beats_the_deletion_of_the_data_leaves_nothing_behind(stage):
     here, there = stage.two_shops()
     browser = log_in(here)
     tab = Browser(browser.cookie)
@@ -172,11 +161,11 @@ def a_save_that_beats_the_deletion_of_the_data_leaves_nothing_behind(stage):
 
     assert_refused({tab.cookie} - {None}, here, there)
     stage.converge()
-    assert_same([data_key in shop.entries() for shop in [here, there]], [False, False])
+    assert [data_key in shop.entries() for shop in [here, there]] == [False, False]
 
 
-@case(stores=ONE_OF_EACH)
-def a_request_that_changes_nothing_overwrites_nothing(stage):
+@for_stores(*ONE_OF_EACH)
+def test_a_request_that_changes_nothing_overwrites_nothing(stage):
     # With AGE, the frameworks save in each request. The shortened ttl makes that a real write.
     shop = stage.one_shop(AGE=str(HOUR))
     browser = log_in(shop)
@@ -187,11 +176,11 @@ def a_request_that_changes_nothing_overwrites_nothing(stage):
     reader = stage.begin(Browser(browser.cookie), shop, "/cart?gate=gate")
     browser.do(shop, "/save?cart=scarf")
     shop.sidecar.put("gate", "open")
-    assert_same((reader.result().body.strip(), browser.do(shop, "/me")), (b"hat", "scarf"))
+    assert (reader.result().body.strip(), browser.do(shop, "/me")) == (b"hat", "scarf")
 
 
-@case(stores=ONE_OF_EACH + "|Passport")
-def a_request_from_before_a_login_does_not_undo_it(stage):
+@for_stores(*ONE_OF_EACH, "Passport")
+def test_a_request_from_before_a_login_does_not_undo_it(stage):
     # With AGE, each answer repeats the cookie. Express's store learns that from the first one.
     shop = stage.one_shop(AGE=str(HOUR))
     for gate in ["first", "second"]:
@@ -202,13 +191,13 @@ def a_request_from_before_a_login_does_not_undo_it(stage):
         assert not poll.done(), "the request has not waited"
 
         shop.sidecar.put(gate, "open")
-        assert_same(poll.result().headers["Set-Cookie"] is None, True)
+        assert poll.result().headers["Set-Cookie"] is None
         response = browser.get(shop, "/me")
-        assert_same((response.status, "Set-Cookie" in response.headers), (200, True))
+        assert (response.status, "Set-Cookie" in response.headers) == (200, True)
 
 
-@case(stores=ONE_OF_EACH + "|Passport")
-def an_unchanged_session_is_read_again_only_for_a_cookie(stage):
+@for_stores(*ONE_OF_EACH, "Passport")
+def test_an_unchanged_session_is_read_again_only_for_a_cookie(stage):
     [sidecar] = stage.sidecars(1)
     for variables in [{}, {"AGE": str(HOUR)}]:
         shop = Shop(stage, sidecar, Tap(stage, sidecar), **variables)
@@ -218,32 +207,30 @@ def an_unchanged_session_is_read_again_only_for_a_cookie(stage):
 
         shop.tap.methods.clear()
         has_cookie = "Set-Cookie" in browser.get(shop, "/me").headers
-        assert_same(shop.tap.methods, ["GET"] * (2 if has_cookie else 1))
+        assert shop.tap.methods == ["GET"] * (2 if has_cookie else 1)
 
 
-@case
-def the_next_request_may_go_to_the_other_pod(stage):
+def test_the_next_request_may_go_to_the_other_pod(stage):
     shops = stage.two_shops()
     for here, there in [shops, shops[::-1]] * 3:
         browser = Browser()
         browser.do(here, "/visit")
         before_login = browser.cookie
 
-        assert_same(browser.do(there, "/login"), "hat")
-        assert_same(browser.do(here, "/me"), "hat")
+        assert browser.do(there, "/login") == "hat"
+        assert browser.do(here, "/me") == "hat"
         assert browser.cookie != before_login
         assert_refused([before_login], here, there)
 
         browser.do(here, "/save?cart=Zo%C3%AB")
-        assert_same(browser.do(there, "/me"), "Zoë")
+        assert browser.do(there, "/me") == "Zoë"
 
         cookie = browser.cookie
         browser.do(there, "/logout")
         assert_refused([cookie], here)
 
 
-@case
-def a_full_map_fails_a_login_with_the_cure_and_no_logout(stage):
+def test_a_full_map_fails_a_login_with_the_cure_and_no_logout(stage):
     shop = stage.one_shop({"MAX_STORE_BYTES": "16KiB"})
     browsers = [Browser()]
     while (response := browsers[-1].get(shop, "/login")).status == 200:
@@ -252,7 +239,7 @@ def a_full_map_fails_a_login_with_the_cure_and_no_logout(stage):
 
     *users, refused = browsers
     assert re.search(b"no room for this session.*raise MAX_STORE_BYTES", response.body), response
-    assert_same(len(shop.entries()), 2 * len(users))
+    assert len(shop.entries()) == 2 * len(users)
     assert_refused({refused.cookie} - {None}, shop)
 
     cookies = [browser.cookie for browser in users]
@@ -265,8 +252,7 @@ def a_full_map_fails_a_login_with_the_cure_and_no_logout(stage):
     Browser(cookies[0]).do(shop, "/logout")
 
 
-@case
-def junk_cookies_take_no_room_and_are_never_adopted(stage):
+def test_junk_cookies_take_no_room_and_are_never_adopted(stage):
     shop = stage.one_shop()
     sliding = Shop(stage, shop.sidecar, AGE=str(HOUR))
     real = log_in(shop).cookie
@@ -279,7 +265,7 @@ def junk_cookies_take_no_room_and_are_never_adopted(stage):
             assert not either.accepts(cookie)
             Browser(cookie).do(either, "/about")
             Browser(cookie).do(either, "/logout")
-    assert_same([shop.sidecar.stat(name) for name in stats], before)
+    assert [shop.sidecar.stat(name) for name in stats] == before
 
     Browser(real).do(shop, "/logout")
     for cookie in [real, *junk]:
@@ -290,64 +276,60 @@ def junk_cookies_take_no_room_and_are_never_adopted(stage):
     assert_refused([real, *junk], shop)
 
 
-@case
-def an_outage_is_an_error_and_costs_no_cookie(stage):
+def test_an_outage_is_an_error_and_costs_no_cookie(stage):
     shop = stage.one_shop({"SNAPSHOT_FILE": str(stage.folder / "map")})
     browser = log_in(shop)
     cookie = browser.cookie
 
     shop.sidecar.stop()
     for page in ["/me", "/save?cart=scarf", "/logout"]:
-        assert_same((page, browser.get(shop, page).status, browser.cookie), (page, 500, cookie))
-    assert_same(Browser().get(shop, "/login").status, 500)
+        assert (page, browser.get(shop, page).status, browser.cookie) == (page, 500, cookie)
+    assert Browser().get(shop, "/login").status == 500
 
     shop.sidecar.start_again()
     browser.do(shop, "/me")
 
 
-@case(stores=ONE_OF_EACH)
-def a_refused_token_is_no_status_of_the_page(stage):
+@for_stores(*ONE_OF_EACH)
+def test_a_refused_token_is_no_status_of_the_page(stage):
     shop = stage.one_shop({"API_TOKEN_FILE": str(stage.file("token", "a-token-that-the-shop-lacks"))})
     for page in ["/visit", "/login"]:
         response = Browser().get(shop, page)
-        assert_same((response.status, b"401" in response.body), (500, True))
+        assert (response.status, b"401" in response.body) == (500, True)
 
 
-@case
-def all_stores_have_one_layout(stage):
+def test_all_stores_have_one_layout(stage):
     shop = stage.one_shop(AGE=str(HOUR))
     browser = log_in(shop)
 
     [(marker_key, marker), (data_key, data)] = sorted(shop.entries().items())
     assert re.fullmatch(r"sessions/[\w-]{22}", marker_key) and data_key == marker_key + "/d", marker_key
     assert marker_key[-22:] not in browser.cookie and browser.cookie not in data["value"]
-    assert_same((marker["value"], type(json.loads(data["value"]))), ("", dict))
-    assert_same([round(ttl / HOUR) for ttl in shop.ttls_of_login()], [24, 1])
+    assert (marker["value"], type(json.loads(data["value"]))) == ("", dict)
+    assert [round(ttl / HOUR) for ttl in shop.ttls_of_login()] == [24, 1]
 
     # Flask-Login and Express may add to a new session in its second request.
     browser.do(shop, "/me")
     version = shop.entries()[data_key]["version"]
     for _ in range(10):
         browser.do(shop, "/me")
-    assert_same(shop.entries()[data_key]["version"], version)
+    assert shop.entries()[data_key]["version"] == version
 
     browser.do(shop, "/save?cart=scarf")
-    assert_same(shop.entries()[marker_key]["version"], marker["version"])
+    assert shop.entries()[marker_key]["version"] == marker["version"]
 
 
-@case
-def a_remember_me_lasts(stage):
+def test_a_remember_me_lasts(stage):
     # Flask has one lifetime for all sessions.
     days = 31 if stage.store.name.startswith("Flask") else 100
     shop = stage.one_shop()
     browser = log_in(shop, f"remember={days * DAY}")
 
     browser.do(shop, "/save?cart=scarf")
-    assert_same([round(ttl / DAY) for ttl in shop.ttls_of_login()], [round(1.25 * days), days])
+    assert [round(ttl / DAY) for ttl in shop.ttls_of_login()] == [round(1.25 * days), days]
 
 
-@case
-def only_the_applications_own_secrets_open_a_session(stage):
+def test_only_the_applications_own_secrets_open_a_session(stage):
     old = stage.one_shop()
     rotated, other = (Shop(stage, old.sidecar, SECRETS=secrets) for secrets in ["second-secret first-secret", "second-secret"])
     browser = log_in(old)
