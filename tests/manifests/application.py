@@ -1,10 +1,10 @@
 """What a user puts into a kustomization: workloads, folders of deploy/, and patches from the documents."""
 
+import pytest
 import yaml
 from harness import ROOT
 from harness.manifests import init_container, pod_of
 from harness.pages import blocks
-from harness.report import check
 
 PAGES = [*sorted(ROOT.glob("docs/**/*.md")), "examples/README.md"]
 SIDECAR_FOR = {"Deployment": "sidecar", "StatefulSet": "statefulset/sidecar", "DaemonSet": "daemonset/sidecar"}
@@ -16,6 +16,8 @@ MESH_ANNOTATIONS = [
     "config.linkerd.io/skip-inbound-ports",
     "config.linkerd.io/skip-outbound-ports",
 ]
+
+each_kind = pytest.mark.parametrize(("kind", "sidecar"), SIDECAR_FOR.items(), ids=list(SIDECAR_FOR))
 
 
 def workload(kind="Deployment", name="shop", **metadata):
@@ -44,8 +46,9 @@ def memory_of(workload):
     return [init_container(workload)["resources"][it]["memory"] for it in ["requests", "limits"]]
 
 
-def check_refusal(text, done, words):
-    check(done.returncode != 0 and words in done.stderr, f"{text} fails the build", done.stderr)
+def assert_refused(done, words):
+    assert done.returncode != 0, "the build fails"
+    assert words in done.stderr
 
 
 def documented_patches(words, *, uncommented=False):

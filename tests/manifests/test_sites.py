@@ -1,13 +1,9 @@
-"""The kustomizations of docs/INSTALL.md and their components add what a small site needs, and keep what the application has.
-
-Usage: tests/manifests/sites.py    Needs PyYAML, and kubectl or kustomize.
-The last line is the verdict: "sites: N passed, N failed".
-"""
+"""The kustomizations of docs/INSTALL.md and their components add what a small site needs, and keep what the application has."""
 
 import re
 
+import pytest
 import yaml
-from application import check_refusal, shop
 from harness import ROOT
 from harness.manifests import (
     init_container,
@@ -23,7 +19,8 @@ from harness.pages import (
     UNTOUCHED_NODES_INSTALL,
     block,
 )
-from harness.report import check, run_tests, same, suite, tests_in
+
+from .application import assert_refused, shop
 
 SITES = {"several nodes": SEVERAL_NODES_INSTALL, "one node": ONE_NODE_INSTALL, "untouched nodes": UNTOUCHED_NODES_INSTALL}
 
@@ -54,50 +51,58 @@ def snapshot_volumes(objects):
     return [it for (kind, name), it in objects.items() if kind.startswith("PersistentVolume") and not name.endswith("-backup")]
 
 
-def test_only_the_visible_entry_sets_replicas():
-    for site, kustomization in SITES.items():
-        for own in [{}, {"replicas": 5}]:
-            deployment = shop()
-            deployment["spec"] |= own
+@pytest.mark.parametrize("site", SITES)
+@pytest.mark.parametrize("own", [{}, {"replicas": 5}], ids=str)
+def test_only_the_visible_entry_sets_replicas(site, own):
+    deployment = shop()
+    deployment["spec"] |= own
 
-            found = render(without_line(kustomization, "replicas:"), deployment)["Deployment", "my-shop"]["spec"].get("replicas")
-            same(f"{site}: without the entry, {own} stays", found, own.get("replicas"))
+    found = render(without_line(SITES[site], "replicas:"), deployment)["Deployment", "my-shop"]["spec"].get("replicas")
+    assert found == own.get("replicas")
 
+
+def test_with_the_entry_each_of_two_nodes_has_a_pod():
     deployment = render(SEVERAL_NODES_INSTALL, shop())["Deployment", "my-shop"]
-    same("with the entry, each of two nodes has a pod", deployment["spec"]["replicas"], 2)
+    assert deployment["spec"]["replicas"] == 2
 
 
-def test_unlimited_tolerations_precede_the_applications_own():
+@pytest.mark.parametrize("prefix", ["", "prod-"])
+@pytest.mark.parametrize(
+    "own",
+    [{}, {"tolerations": None}, {"tolerations": []}, {"tolerations": OWN_TOLERATIONS}],
+    ids=["absent", "null", "empty", "own"],
+)
+def test_unlimited_tolerations_precede_the_applications_own(prefix, own):
     """Kubernetes goes by the first toleration that matches a taint."""
-    for prefix in ["", "prod-"]:
-        for own in [{}, {"tolerations": None}, {"tolerations": []}, {"tolerations": OWN_TOLERATIONS}]:
-            found = render_pod_spec(UNTOUCHED_NODES_INSTALL, prefix, **own)["tolerations"]
-            same(f"untouched nodes, prefix {prefix!r}, with {own}", found, UNLIMITED_TOLERATIONS + (own.get("tolerations") or []))
+    found = render_pod_spec(UNTOUCHED_NODES_INSTALL, prefix, **own)["tolerations"]
+    assert found == UNLIMITED_TOLERATIONS + (own.get("tolerations") or [])
 
 
-def test_fs_group_is_set_only_if_the_application_has_none():
-    for prefix in ["", "prod-"]:
-        found = render_pod_spec(ONE_NODE_INSTALL, prefix)["securityContext"]
-        same(f"one node, prefix {prefix!r}, without a securityContext", found, {"fsGroup": SIDECAR_GID})
+@pytest.mark.parametrize("prefix", ["", "prod-"])
+def test_fs_group_is_set_without_a_security_context(prefix):
+    assert render_pod_spec(ONE_NODE_INSTALL, prefix)["securityContext"] == {"fsGroup": SIDECAR_GID}
 
-        for own in [None, {}, {"runAsUser": 101}, {"fsGroup": 0}, {"fsGroup": 1000660000, "runAsUser": 101}]:
-            found = render_pod_spec(ONE_NODE_INSTALL, prefix, securityContext=own)["securityContext"]
-            same(f"one node, prefix {prefix!r}, with the securityContext {own}", found, {"fsGroup": SIDECAR_GID} | (own or {}))
+
+@pytest.mark.parametrize("prefix", ["", "prod-"])
+@pytest.mark.parametrize("own", [None, {}, {"runAsUser": 101}, {"fsGroup": 0}, {"fsGroup": 1000660000, "runAsUser": 101}], ids=str)
+def test_fs_group_is_set_only_if_the_application_has_none(prefix, own):
+    found = render_pod_spec(ONE_NODE_INSTALL, prefix, securityContext=own)["securityContext"]
+    assert found == {"fsGroup": SIDECAR_GID} | (own or {})
 
 
 def test_each_site_leaves_alone_what_only_the_other_needs():
     for site in ["one node", "several nodes"]:
-        same(f"{site}: the tolerations stay", render_pod_spec(SITES[site], tolerations=OWN_TOLERATIONS)["tolerations"], OWN_TOLERATIONS)
+        assert render_pod_spec(SITES[site], tolerations=OWN_TOLERATIONS)["tolerations"] == OWN_TOLERATIONS, site
 
     own = {"fsGroup": 2000}
-    same("several nodes: the securityContext stays", render_pod_spec(SEVERAL_NODES_INSTALL, securityContext=own)["securityContext"], own)
+    assert render_pod_spec(SEVERAL_NODES_INSTALL, securityContext=own)["securityContext"] == own, "several nodes: the securityContext stays"
 
 
-def test_no_temporary_annotation_remains():
-    for site, kustomization in SITES.items():
-        for own in [{}, {"owner": "sales"}]:
-            deployment = render(kustomization, shop(metadata={"annotations": own}))["Deployment", "my-shop"]
-            same(f"{site}: the annotations stay {own}", deployment["metadata"].get("annotations", {}), own)
+@pytest.mark.parametrize("site", SITES)
+@pytest.mark.parametrize("own", [{}, {"owner": "sales"}], ids=str)
+def test_no_temporary_annotation_remains(site, own):
+    deployment = render(SITES[site], shop(metadata={"annotations": own}))["Deployment", "my-shop"]
+    assert deployment["metadata"].get("annotations", {}) == own
 
 
 def test_a_prefix_needs_no_change_to_the_blocks():
@@ -105,13 +110,13 @@ def test_a_prefix_needs_no_change_to_the_blocks():
     [rule] = pod_of(deployment)["spec"]["topologySpreadConstraints"]
     [requirement] = rule["labelSelector"]["matchExpressions"]
     counts_pods = requirement["operator"] == "Exists" and requirement["key"] in pod_of(deployment)["metadata"]["labels"]
-    check(counts_pods, "several nodes: the spreading counts the pods", rule)
+    assert counts_pods, "several nodes: the spreading counts the pods"
 
     objects = render(ONE_NODE_INSTALL, shop(), namePrefix="prod-")
     volumes = pod_of(objects["Deployment", "prod-my-shop"])["spec"]["volumes"]
     mounted = [it["persistentVolumeClaim"]["claimName"] for it in volumes if "persistentVolumeClaim" in it]
     claims = [it["metadata"]["name"] for it in snapshot_volumes(objects)]
-    same("one node: the pod mounts the claim", (mounted, claims), (["prod-my-shop-gossip"], ["prod-my-shop-gossip"]))
+    assert (mounted, claims) == (["prod-my-shop-gossip"], ["prod-my-shop-gossip"]), "one node: the pod mounts the claim"
 
 
 def test_the_commented_patch_keeps_the_pods_off_the_control_plane():
@@ -120,8 +125,8 @@ def test_the_commented_patch_keeps_the_pods_off_the_control_plane():
 
     [term] = after["affinity"].pop("nodeAffinity")["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"]
     no_control_plane = {"key": "node-role.kubernetes.io/control-plane", "operator": "DoesNotExist"}
-    same("the patch excludes the control plane", term, {"matchExpressions": [no_control_plane]})
-    same("and changes nothing else", after, before)
+    assert term == {"matchExpressions": [no_control_plane]}, "the patch excludes the control plane"
+    assert after == before, "it changes nothing else"
 
 
 def test_no_two_groups_share_a_folder():
@@ -136,75 +141,75 @@ def test_no_two_groups_share_a_folder():
         mounted = pod_of(objects["Deployment", name])["spec"]["volumes"][0]["persistentVolumeClaim"]["claimName"]
 
         folder = made.replace("/shop/my-shop", f"/{namespace}/{name}")
-        same(f"{name} in {namespace} has the page's folder", volume["spec"]["local"]["path"], folder)
-        same("its claim names that volume", claim["spec"]["volumeName"], volume["metadata"]["name"])
+        assert volume["spec"]["local"]["path"] == folder, f"{name} in {namespace} has the page's folder"
+        assert claim["spec"]["volumeName"] == volume["metadata"]["name"], "its claim names that volume"
         identity = {"namespace": namespace, "name": mounted}
-        same("which only that claim can get", [volume["spec"]["claimRef"], claim["metadata"]], [identity] * 2)
+        assert [volume["spec"]["claimRef"], claim["metadata"]] == [identity] * 2, "only that claim can get it"
         volume_names.add(volume["metadata"]["name"])
 
-    same("each group has its own volume", len(volume_names), len(groups))
+    assert len(volume_names) == len(groups), "each group has its own volume"
 
 
 def test_talos_makes_the_same_folder():
     [mount] = yaml.safe_load(block("docs/PLATFORMS.md", "extraMounts"))["machine"]["kubelet"]["extraMounts"]
     [volume] = [it for it in snapshot_volumes(render(SEVERAL_NODES_INSTALL, shop())) if it["kind"] == "PersistentVolume"]
-    same("the kubelet sees the volume's folder", {mount["source"], mount["destination"]}, {volume["spec"]["local"]["path"]})
+    assert {mount["source"], mount["destination"]} == {volume["spec"]["local"]["path"]}, "the kubelet sees the volume's folder"
 
 
-def test_a_generator_needs_the_namespace():
+@pytest.mark.parametrize(("namespace", "is_found"), [("", False), ("namespace: shop\n", True)], ids=["without", "with"])
+def test_a_generator_needs_the_namespace(namespace, is_found):
     generator = "secretGenerator: [{name: my-shop-gossip, literals: [gossip.keys=example]}]\n"
-    for namespace, is_found in [("", False), ("namespace: shop\n", True)]:
-        objects = render(CLUSTER_INSTALL + generator + namespace, shop())
-        [name] = [it["secret"]["secretName"] for it in pod_of(objects["Deployment", "my-shop"])["spec"]["volumes"]]
-        same(f"with {namespace!r}, the pods find the generated key", ("Secret", name) in objects, is_found)
+    objects = render(CLUSTER_INSTALL + generator + namespace, shop())
+    [name] = [it["secret"]["secretName"] for it in pod_of(objects["Deployment", "my-shop"])["spec"]["volumes"]]
+    assert (("Secret", name) in objects) == is_found
 
 
 def test_a_chart_can_use_a_copy_of_the_volume():
     """The page for Helm says so."""
     copy = (ROOT / "deploy/snapshots/node/volume.yaml").read_text().replace("NAMESPACE", "shop").replace("GROUP", "my-shop")
     rendered = snapshot_volumes(render(SEVERAL_NODES_INSTALL, shop()))
-    same("the copy has what the component renders", objects_in(copy), rendered)
+    assert objects_in(copy) == rendered, "the copy has what the component renders"
 
 
 def test_folders_need_a_namespace_and_a_pod_on_each_node():
-    check_refusal("snapshots/node without a namespace", try_to_install(SEVERAL_NODES_INSTALL, shop()), "needs-a-namespace")
+    assert_refused(try_to_install(SEVERAL_NODES_INSTALL, shop()), "needs-a-namespace")
 
     zones = [{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule"}]
     for own in [[], zones]:
         kustomization = SEVERAL_NODES_INSTALL.replace("one-per-node", "fs-group")
         done = try_to_install(kustomization, shop(topologySpreadConstraints=own), namespace="shop")
-        check_refusal(f"snapshots/node with only {own}", done, "needs-the-component-one-per-node")
+        assert_refused(done, "needs-the-component-one-per-node")
 
 
 def test_folders_change_only_the_volume_and_the_tolerations():
     with_folders, without = (pod_of(render(it, shop())["Deployment", "my-shop"]) for it in [SEVERAL_NODES_INSTALL, UNTOUCHED_NODES_INSTALL])
     del with_folders["spec"]["volumes"][0], without["spec"]["volumes"][0], without["spec"]["tolerations"]
-    same("the sidecar keeps its user, and the pod everything else", with_folders, without)
+    assert with_folders == without, "the sidecar keeps its user, and the pod everything else"
 
 
-def test_each_of_several_workloads_keeps_its_own():
+@pytest.mark.parametrize(
+    ("site", "field", "expected"),
+    [
+        ("untouched nodes", "tolerations", [UNLIMITED_TOLERATIONS + OWN_TOLERATIONS, UNLIMITED_TOLERATIONS]),
+        ("one node", "securityContext", [{"fsGroup": 2000}, {"fsGroup": SIDECAR_GID}]),
+    ],
+    ids=["tolerations", "securityContext"],
+)
+def test_each_of_several_workloads_keeps_its_own(site, field, expected):
     own = {"tolerations": OWN_TOLERATIONS, "securityContext": {"fsGroup": 2000}}
     main = shop(metadata={"labels": {"gossip-sidecar/role": "main"}}, **own)
     member = shop("worker", {"labels": {"gossip-sidecar/role": "member"}})
     database = shop("database", {"namespace": "shop"})
 
-    for site, field, expected in [
-        ("untouched nodes", "tolerations", [UNLIMITED_TOLERATIONS + OWN_TOLERATIONS, UNLIMITED_TOLERATIONS]),
-        ("one node", "securityContext", [{"fsGroup": 2000}, {"fsGroup": SIDECAR_GID}]),
-    ]:
-        kustomization = SITES[site].replace("components:\n", "components:\n  - ../gossip-sidecar/deploy/only-labelled\n")
-        objects = render(kustomization, main, member, database)
+    kustomization = SITES[site].replace("components:\n", "components:\n  - ../gossip-sidecar/deploy/only-labelled\n")
+    objects = render(kustomization, main, member, database)
 
-        found = [pod_of(objects["Deployment", name])["spec"][field] for name in ["my-shop", "worker"]]
-        same(f"{site}: the {field} of the main workload and of a member", found, expected)
-        same(f"{site}: the database is unchanged", objects["Deployment", "database"], database)
+    found = [pod_of(objects["Deployment", name])["spec"][field] for name in ["my-shop", "worker"]]
+    assert found == expected
+    assert objects["Deployment", "database"] == database, "the database is unchanged"
 
 
-def test_without_a_registry_the_image_has_the_archives_name():
-    for site, kustomization in SITES.items():
-        image = init_container(render(without_line(kustomization, "images:"), shop())["Deployment", "my-shop"])["image"]
-        same(f"{site}: without the line `images:`", image.partition(":")[0], "gossip-sidecar")
-
-
-with suite("sites"):
-    run_tests(tests_in(globals()))
+@pytest.mark.parametrize("site", SITES)
+def test_without_a_registry_the_image_has_the_archives_name(site):
+    image = init_container(render(without_line(SITES[site], "images:"), shop())["Deployment", "my-shop"])["image"]
+    assert image.partition(":")[0] == "gossip-sidecar"

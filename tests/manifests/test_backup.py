@@ -1,25 +1,12 @@
-"""The component deploy/backup finds its group by itself, and leaves everything else alone.
-
-Usage: tests/manifests/backup.py    Needs PyYAML, kubernetes-validate, and kubectl or kustomize.
-The last line is the verdict: "backup: N passed, N failed".
-"""
+"""The component deploy/backup finds its group by itself, and leaves everything else alone."""
 
 import os
 import re
-import tempfile
 import textwrap
-from pathlib import Path
 
 import kubernetes_validate
+import pytest
 import yaml
-from application import (
-    GROUP_LABEL,
-    SIDECAR_FOR,
-    check_refusal,
-    documented_patches,
-    shop,
-    workload,
-)
 from harness import ROOT
 from harness.commands import run
 from harness.manifests import (
@@ -33,7 +20,16 @@ from harness.manifests import (
     try_to_kustomize,
 )
 from harness.pages import block
-from harness.report import check, run_tests, same, suite, tests_in
+
+from .application import (
+    GROUP_LABEL,
+    SIDECAR_FOR,
+    assert_refused,
+    documented_patches,
+    each_kind,
+    shop,
+    workload,
+)
 
 FOLDER = ROOT / "deploy/backup"
 INSTALL = ["sidecar", "backup"]
@@ -66,7 +62,7 @@ def volume_of(owner, name):
     return found
 
 
-def check_fits_group(text, objects):
+def check_fits_group(objects):
     claim, *cronjobs = backup_in(objects)
     main = next(it for it in objects if it["kind"] in SIDECAR_FOR and it["metadata"]["name"].endswith("my-shop"))
     [service] = [it for it in objects if it["kind"] == "Service" and GROUP_LABEL in it["metadata"]["labels"]]
@@ -75,7 +71,7 @@ def check_fits_group(text, objects):
     namespace = main["metadata"].get("namespace")
     places = [(it["metadata"]["name"], it["metadata"].get("namespace")) for it in [claim, *cronjobs]]
     suffixes = ["gossip-backup", "gossip-backup", "map-restore"]
-    same(f"{text}: the objects are named after the group", places, [(f"{name}-{it}", namespace) for it in suffixes])
+    assert places == [(f"{name}-{it}", namespace) for it in suffixes], "the objects are named after the group"
 
     def references(job):
         return {
@@ -91,57 +87,64 @@ def check_fits_group(text, objects):
         "images": {(False, init_container(main)["image"])},
         "settings": [settings_of(main)["CLUSTER"], settings_of(main)["PEER_PORT"], service["metadata"]["name"]],
     }
-    same(f"{text}: both Jobs fit the group", [references(it) for it in jobs_in(objects)], [expected] * 2)
+    assert [references(it) for it in jobs_in(objects)] == [expected] * 2, "both Jobs fit the group"
 
 
-def test_each_kind_gets_a_backup_and_stays_as_it_was():
-    for kind, sidecar in SIDECAR_FOR.items():
-        for metadata in [{}, {"namespace": "2024"}]:
-            application = [workload(kind, "my-shop", **metadata)]
-            found = kustomize(layer(application, [sidecar, "backup"], images=IMAGES))
-            check_fits_group(f"a {kind} with {metadata}", found)
+@each_kind
+@pytest.mark.parametrize("metadata", [{}, {"namespace": "2024"}], ids=str)
+def test_each_kind_gets_a_backup_and_stays_as_it_was(kind, sidecar, metadata):
+    application = [workload(kind, "my-shop", **metadata)]
+    found = kustomize(layer(application, [sidecar, "backup"], images=IMAGES))
+    check_fits_group(found)
 
-            without = kustomize(layer(application, [sidecar], images=IMAGES))
-            same("and all other objects are unchanged", [it for it in found if not is_of_backup(it)], without)
+    without = kustomize(layer(application, [sidecar], images=IMAGES))
+    assert [it for it in found if not is_of_backup(it)] == without, "all other objects are unchanged"
 
 
-def test_the_backup_follows_what_any_layer_changes():
+CHANGES = {
+    "a prefix and a namespace": {"namePrefix": "prod-", "namespace": "prod"},
+    "an image": {"images": IMAGES},
+    "a generated key": {"secretGenerator": [{"name": "my-shop-gossip", "literals": ["gossip.keys=a"]}]},
+    "other names for the Services": {"patches": documented_patches("my-shop-v2-gossip")[0]},
+}
+
+
+@pytest.mark.parametrize("fields", CHANGES.values(), ids=list(CHANGES))
+def test_the_backup_follows_a_change_in_the_install_or_before_it(fields):
+    check_fits_group(kustomize(layer([shop()], INSTALL, **fields)))
+    check_fits_group(kustomize(layer([shop()], ["sidecar"], **fields), layer([], ["backup"])))
+
+
+def test_the_backup_follows_a_prefix_in_the_base_or_around_the_install():
+    check_fits_group(kustomize(layer([shop()], namePrefix="prod-", namespace="prod"), layer([], INSTALL)))
+    check_fits_group(kustomize(layer([shop()], INSTALL), layer(namePrefix="prod-", namespace="prod")))
+
+
+def test_both_jobs_get_the_peer_port_of_a_base():
     port = workload()
     port["spec"]["template"] = {"spec": {"initContainers": [{"name": "gossip-sidecar", "env": [{"name": "PEER_PORT", "value": "7000"}]}]}}
-    changes = {
-        "a prefix and a namespace": {"namePrefix": "prod-", "namespace": "prod"},
-        "an image": {"images": IMAGES},
-        "a generated key": {"secretGenerator": [{"name": "my-shop-gossip", "literals": ["gossip.keys=a"]}]},
-        "other names for the Services": {"patches": documented_patches("my-shop-v2-gossip")[0]},
-    }
-    for text, fields in changes.items():
-        check_fits_group(f"{text} in the install", kustomize(layer([shop()], INSTALL, **fields)))
-        check_fits_group(f"{text} before the backup", kustomize(layer([shop()], ["sidecar"], **fields), layer([], ["backup"])))
-
-    check_fits_group("a prefix in the base", kustomize(layer([shop()], namePrefix="prod-", namespace="prod"), layer([], INSTALL)))
-    check_fits_group("a prefix around the install", kustomize(layer([shop()], INSTALL), layer(namePrefix="prod-", namespace="prod")))
 
     patches = [{"target": {"kind": "Deployment"}, "patch": yaml.safe_dump(port)}]
     found = kustomize(layer([shop()], ["sidecar"], patches=patches), layer([], ["backup"]))
-    same("both Jobs take a base's peer port", [settings_of(it)["PEER_PORT"] for it in jobs_in(found)], ["7000"] * 2)
+    assert [settings_of(it)["PEER_PORT"] for it in jobs_in(found)] == ["7000"] * 2
 
 
 def test_the_order_of_the_components_does_not_matter():
     others = ["allow-peers", "budget", "mesh", "mirror", "snapshots/claim", "one-per-node", "fs-group"]
     first = kustomize(layer([shop()], ["sidecar", "backup", *others]))
     last = kustomize(layer([shop()], ["sidecar", *others, "backup"]))
-    same("before or after the other components, all objects are the same", first, last)
-    same("and the backup is as without them", backup_in(first), backup_in(kustomize(layer([shop()], INSTALL))))
+    assert first == last, "before or after the other components, all objects are the same"
+    assert backup_in(first) == backup_in(kustomize(layer([shop()], INSTALL))), "the backup is as without them"
 
     job, restore = jobs_in(first)
-    same("the restore's pod has the backup's labels", pod_of(restore)["metadata"], pod_of(job)["metadata"])
+    assert pod_of(restore)["metadata"] == pod_of(job)["metadata"], "the restore's pod has the backup's labels"
 
     [policy] = [it["spec"] for it in first if it["kind"] == "NetworkPolicy"]
-    check(any(selects(it["podSelector"], job) for it in policy["ingress"][0]["from"]), "allow-peers admits the backup's pod", policy)
+    assert any(selects(it["podSelector"], job) for it in policy["ingress"][0]["from"]), "allow-peers admits the backup's pod"
 
     selectors = [{"matchLabels": it["spec"]["selector"]} for it in first if it["kind"] == "Service"]
     selectors += [it["spec"]["selector"] for it in first if it["kind"] == "PodDisruptionBudget"]
-    same("neither Service nor the budget selects that pod", [selects(it, job) for it in selectors], [False] * 3)
+    assert [selects(it, job) for it in selectors] == [False] * 3, "neither Service nor the budget selects that pod"
 
 
 def test_only_the_main_workload_of_several_counts():
@@ -152,9 +155,9 @@ def test_only_the_main_workload_of_several_counts():
     bystanders = [workload(name="cache"), workload("StatefulSet", "database"), own_cronjob]
 
     found = kustomize(layer([member, main, *bystanders], ["only-labelled", *INSTALL]))
-    check_fits_group("several workloads", found)
-    check("nodeSelector" not in str(jobs_in(found)), "the Jobs take nothing from a member", jobs_in(found))
-    same("the bystanders are unchanged", [it for it in bystanders if it not in found], [])
+    check_fits_group(found)
+    assert "nodeSelector" not in str(jobs_in(found)), "the Jobs take nothing from a member"
+    assert [it for it in bystanders if it not in found] == [], "the bystanders are unchanged"
 
 
 def test_the_pod_pulls_and_runs_where_the_workload_does():
@@ -176,13 +179,13 @@ def test_the_pod_pulls_and_runs_where_the_workload_does():
         ({"affinity": None, "hostNetwork": True, "securityContext": {"runAsUser": 0}}, {}),
     ]:
         found = [pod_of(it)["spec"] for it in jobs_in(kustomize(layer([shop(**own)], INSTALL)))]
-        same(f"of {list(own)}, both pods take {list(added)}", found, [it | added for it in plain])
+        assert found == [it | added for it in plain], f"of {list(own)}, both pods take {list(added)}"
 
 
 def test_a_name_that_is_too_long_fails_the_build():
-    check_refusal("a name of 39 characters", try_to_kustomize(layer([workload(name="a" * 39)], INSTALL)), "at-most-38-characters")
+    assert_refused(try_to_kustomize(layer([workload(name="a" * 39)], INSTALL)), "at-most-38-characters")
     _, *cronjobs = backup_in(kustomize(layer([workload(name="a" * 38)], INSTALL)))
-    same("a name of 38 gives the longest that a CronJob may have", max(len(it["metadata"]["name"]) for it in cronjobs), 52)
+    assert max(len(it["metadata"]["name"]) for it in cronjobs) == 52, "a name of 38 gives the longest that a CronJob may have"
 
 
 def test_the_manuals_other_patches_leave_the_backup_alone():
@@ -194,7 +197,7 @@ def test_the_manuals_other_patches_leave_the_backup_alone():
         patches = [it for it in documented if "backup" not in str(it["target"])]
         if patches and "my-shop-v2-gossip" not in str(patches):
             found = backup_in(kustomize(layer(application, components, patches=patches)))
-            same(f"a patch for {patches[0]['target']} leaves the backup alone", found, unpatched)
+            assert found == unpatched, f"a patch for {patches[0]['target']} leaves the backup alone"
 
 
 def test_the_backup_has_the_room_that_the_manual_promises():
@@ -204,19 +207,19 @@ def test_the_backup_has_the_room_that_the_manual_promises():
     job, restore = jobs_in(found)
 
     sidecar = {field: value for field, value in init_container(restore).items() if field != "args"}
-    same("the restore has the backup's sidecar", sidecar, init_container(job))
-    same("it has the largest limit of a group's sidecars", sidecar["resources"]["limits"]["memory"], largest)
-    same("and no fixed size", settings_of(job).get("MAX_STORE_BYTES"), None)
+    assert sidecar == init_container(job), "the restore has the backup's sidecar"
+    assert sidecar["resources"]["limits"]["memory"] == largest, "it has the largest limit of a group's sidecars"
+    assert settings_of(job).get("MAX_STORE_BYTES") is None, "it has no fixed size"
 
     limits = [sum(int(it["resources"]["limits"]["memory"].removesuffix("Mi")) for it in containers_of(pod)) for pod in [job, restore]]
-    same("the quota covers each pod", limits, [int(it) for it in quotas])
+    assert limits == [int(it) for it in quotas], "the quota covers each pod"
 
     # A run writes the new file before it removes the oldest. Base64 makes a binary value a third larger.
     [map_mebibytes] = re.findall(r"claim suffices for a map of (\d+) MiB", page)
     [kept] = [it["value"] for it in pod_of(job)["spec"]["containers"][0]["env"] if it["name"] == "KEEP"]
     needed = (int(kept) + 1) * int(map_mebibytes) * 4 / 3
     storage = backup_in(found)[0]["spec"]["resources"]["requests"]["storage"]
-    check(needed <= 1024 * int(storage.removesuffix("Gi")), f"{storage} hold those backups", f"{needed} MiB are needed")
+    assert needed <= 1024 * int(storage.removesuffix("Gi")), "the claim holds those backups"
 
 
 def test_the_upload_and_the_patches_in_the_components_comment_apply():
@@ -227,36 +230,39 @@ def test_the_upload_and_the_patches_in_the_components_comment_apply():
     claim, backup, restore = backup_in(found)
     for cronjob in [backup, restore]:
         kubernetes_validate.validate(cronjob, OLDEST_KUBERNETES, strict=True)
-        same("on OpenShift, no id is left", re.findall(r"runAsUser|runAsGroup|fsGroup\b", str(cronjob)), [])
-    same("the claim is larger", claim["spec"]["resources"]["requests"]["storage"], "5Gi")
-    same("only the backup gets the new schedule", [it["spec"]["schedule"] for it in [backup, restore]], ["17 */6 * * *", "0 0 31 2 *"])
+        assert re.findall(r"runAsUser|runAsGroup|fsGroup\b", str(cronjob)) == [], "on OpenShift, no id is left"
+    assert claim["spec"]["resources"]["requests"]["storage"] == "5Gi", "the claim is larger"
+    assert [it["spec"]["schedule"] for it in [backup, restore]] == ["17 */6 * * *", "0 0 31 2 *"], "only the backup gets the new schedule"
 
     job, restore = jobs_in(found)
     _, keep = pod_of(job)["spec"]["initContainers"]
     [uploader] = pod_of(job)["spec"]["containers"]
-    same("the backup is made before the upload", [keep["args"][0], keep["image"]], ["backup", "registry.example.com/gossip-sidecar:9"])
-    check({"name": "KEEP", "value": "56"} in keep["env"], "with the patch's KEEP", keep)
-    check({"name": "SITE", "value": "north"} in uploader["env"], "the upload gets the patch's SITE", uploader)
+    assert [keep["args"][0], keep["image"]] == ["backup", "registry.example.com/gossip-sidecar:9"], "the backup is made before the upload"
+    assert {"name": "KEEP", "value": "56"} in keep["env"], "with the patch's KEEP"
+    assert {"name": "SITE", "value": "north"} in uploader["env"], "the upload gets the patch's SITE"
 
     is_pinned = re.fullmatch(r"rclone/rclone:[\d.]+", uploader["image"]) and uploader["imagePullPolicy"] == "IfNotPresent"
-    check(is_pinned, "its image is pulled only once", uploader)
+    assert is_pinned, "its image is pulled only once"
 
     limits = [(it["name"], it["resources"]["limits"]["memory"]) for it in containers_of(restore)]
-    same("the restore fits a small quota", limits, [("gossip-sidecar", "64Mi"), ("keep", "64Mi")])
+    assert limits == [("gossip-sidecar", "64Mi"), ("keep", "64Mi")], "the restore fits a small quota"
 
 
 def test_the_manifests_are_complete_without_kustomize():
     copy = tuple(objects_in((FOLDER / "backup.yaml").read_text().replace("GROUP", "my-shop")))
-    same("a copy with the group's name is what the component renders", copy, backup_in(kustomize(layer([shop()], INSTALL))))
+    assert copy == backup_in(kustomize(layer([shop()], INSTALL))), "a copy with the group's name is what the component renders"
 
     for document in copy:
         kubernetes_validate.validate(document, OLDEST_KUBERNETES, strict=True)
 
     claim, cronjob, restore = copy
-    same("Argo CD ignores the restore's suspension", restore["metadata"]["annotations"], {"argocd.argoproj.io/ignore-healthcheck": "true"})
-    same("scheduled runs never overlap", cronjob["spec"]["concurrencyPolicy"], "Forbid")
+
+    # Argo CD ignores the restore's suspension.
+    assert restore["metadata"]["annotations"] == {"argocd.argoproj.io/ignore-healthcheck": "true"}
+
+    assert cronjob["spec"]["concurrencyPolicy"] == "Forbid", "scheduled runs never overlap"
     keepers = {"argocd.argoproj.io/sync-options": "Prune=false", "kustomize.toolkit.fluxcd.io/prune": "disabled"}
-    same("no tool prunes the claim", claim["metadata"]["annotations"], keepers | {"helm.sh/resource-policy": "keep"})
+    assert claim["metadata"]["annotations"] == keepers | {"helm.sh/resource-policy": "keep"}, "no tool prunes the claim"
 
 
 def test_the_command_for_a_helm_release_names_the_registry():
@@ -264,10 +270,10 @@ def test_the_command_for_a_helm_release_names_the_registry():
     jobs = jobs_in(objects_in(run("sh", "-c", edit, cwd=ROOT)))
 
     images = {it["image"].partition(":")[0] for job in jobs for it in containers_of(job)}
-    same("each container pulls the sidecar's image from there", images, {"registry.example.com/gossip-sidecar"})
+    assert images == {"registry.example.com/gossip-sidecar"}, "each container pulls the sidecar's image from there"
 
 
-def test_a_dry_run_deletes_its_job_without_a_question():
+def test_a_dry_run_deletes_its_job_without_a_question(tmp_path):
     """A kuberc adds its defaults only to commands that lack the option. Here a script does that, and stands in for the cluster."""
     kubectl = """#!/bin/sh
 case "$*" in
@@ -279,15 +285,8 @@ patch*) cat ;;
 esac
 exit 0
 """
-    with tempfile.TemporaryDirectory() as top:
-        folder = Path(top)
-        (folder / "kubectl").write_text(kubectl)
-        (folder / "kubectl").chmod(0o755)
+    (tmp_path / "kubectl").write_text(kubectl)
+    (tmp_path / "kubectl").chmod(0o755)
 
-        run(FOLDER / "job.sh", "my-shop", "restore", "--dry-run", cwd=top, env={"PATH": f"{top}:{os.environ['PATH']}"}, input="")
-        deleted = [it.read_text() for it in folder.glob("deleted")]
-        same("the Job of a dry run is deleted, though kubectl is set to ask", deleted, [(folder / "created").read_text()])
-
-
-with suite("backup"):
-    run_tests(tests_in(globals()))
+    run(FOLDER / "job.sh", "my-shop", "restore", "--dry-run", cwd=tmp_path, env={"PATH": f"{tmp_path}:{os.environ['PATH']}"}, input="")
+    assert (tmp_path / "deleted").read_text() == (tmp_path / "created").read_text()

@@ -1,32 +1,27 @@
 """Runs the containers of deploy/backup's two Jobs as processes, against real sidecars, through losses and failures.
 
-Usage: tests/manifests/backup_jobs.py BINARY    Needs PyYAML, kubectl and rclone.
-The last line is the verdict: "backup jobs: N passed, N failed". tests/node/command_line/backups has the rules of the two commands.
+tests/node/command_line/backups has the rules of the two commands.
 """
 
 import collections
-import contextlib
 import json
 import os
 import re
 import shutil
 import socket
 import subprocess
-import sys
-import tempfile
-from pathlib import Path
 
+import pytest
 import yaml
-from application import shop
-from harness import ROOT
+from harness import BINARY, ROOT
 from harness.commands import attempt, run
 from harness.manifests import kustomize, layer, objects_in, pod_of
 from harness.pages import block
-from harness.report import check, run_tests, same, suite, tests_in
 from harness.sidecar import Sidecar, new_ip
 from harness.wait import until
 
-BINARY = str(Path(sys.argv[1]).resolve())
+from .application import shop
+
 _, BACKUP, RESTORE = objects_in((ROOT / "deploy/backup/backup.yaml").read_text())
 GROUP = {"CLIENT_PORT": "4747", "PEER_PORT": "46747", "CLUSTER": "shop", "DRAIN_TIMEOUT": "0s"}
 POD_FIELDS = {"MY_NODE_NAME": "localhost", "MY_POD_NAMESPACE": "default", "CLUSTER": "shop"}
@@ -37,15 +32,14 @@ Outcome = collections.namedtuple("Outcome", ["has_succeeded", "log"])
 class Site:
     """A volume of backups, and a group of one pod."""
 
-    def __init__(self, stack):
-        self.stack = stack
-        self.top = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.volume = self.top / "backup"
+    def __init__(self, stage):
+        self.stage = stage
+        self.volume = stage.folder / "backup"
         self.volume.mkdir()
         self.begin_map()
 
     def begin_map(self, **settings):
-        self.pod = self.stack.enter_context(Sidecar(BINARY, new_ip(), GROUP | settings))
+        self.pod = self.stage.enter_context(Sidecar(BINARY, new_ip(), GROUP | settings))
         self.pod.wait_until_ready()
 
     def lose_map(self, **settings):
@@ -108,10 +102,10 @@ class Site:
         """Returns the numbers of the backups that the log names as restored."""
         return sorted(int(it) for it in re.findall(r": restoring (\d+)_", log_of(self.try_to_restore(*options, **variables))))
 
-    def check_harmless_failure(self, text, words, job, *options, **variables):
+    def check_harmless_failure(self, words, job, *options, **variables):
         before = self.files(), self.map()
-        check_failure(text, words, job(*options, **variables))
-        same("and it changes neither the files nor the map", (self.files(), self.map()), before)
+        check_failure(words, job(*options, **variables))
+        assert (self.files(), self.map()) == before, "the failure changes neither the files nor the map"
 
 
 def log_of(outcome):
@@ -119,17 +113,14 @@ def log_of(outcome):
     return outcome.log
 
 
-def check_failure(text, words, outcome):
-    check(not outcome.has_succeeded and re.search(words, outcome.log), f"{text} fails, and names the next step", outcome)
+def check_failure(words, outcome):
+    assert not outcome.has_succeeded, outcome.log
+    assert re.search(words, outcome.log), "the log names the next step"
 
 
-def in_new_site(test):
-    def with_site():
-        with contextlib.ExitStack() as stack:
-            test(Site(stack))
-
-    with_site.__name__ = test.__name__
-    return with_site
+@pytest.fixture
+def site(stage):
+    return Site(stage)
 
 
 # --- the Jobs ---
@@ -138,15 +129,15 @@ def in_new_site(test):
 def test_the_variables_of_the_backups_job_reach_the_command(site):
     site.put(price=1)
     site.back_up(15)
-    same("the Job keeps 14 backups", site.serials(), list(range(2, 16)))
-    check_failure("an empty KEEP", "set it to a number", site.try_to_back_up(KEEP=""))
+    assert site.serials() == list(range(2, 16)), "the Job keeps 14 backups"
+    check_failure("set it to a number", site.try_to_back_up(KEEP=""))
 
     site.lose_map()
     site.put(session="bob")
     site.back_up(KEEP="1")
-    same("KEEP=1 leaves the new backup, and that of the lost map", site.serials(), [16, 17])
+    assert site.serials() == [16, 17], "KEEP=1 leaves the new backup, and that of the lost map"
     site.back_up(KEEP="1", GIVE_UP="all")
-    same("GIVE_UP lets that go", site.serials(), [18])
+    assert site.serials() == [18], "GIVE_UP lets that go"
 
 
 def test_two_losses_in_a_row_take_two_jobs(site):
@@ -158,11 +149,11 @@ def test_two_losses_in_a_row_take_two_jobs(site):
     site.back_up()
     site.lose_map()
 
-    same("the Job takes the last backup before the latest loss", (site.restore(), site.map()), ([2], {"order": "7"}))
-    site.check_harmless_failure("the same Job again", "the map was lost after 00001_.*--backup 1", site.try_to_restore)
+    assert (site.restore(), site.map()) == ([2], {"order": "7"}), "the Job takes the last backup before the latest loss"
+    site.check_harmless_failure("the map was lost after 00001_.*--backup 1", site.try_to_restore)
 
-    same("BACKUP chooses the older one", site.restore(BACKUP="1", OPTION="--with-ttl"), [1])
-    same("and OPTION reaches the command", site.map(), {"order": "7", "price": "1", "session": "ann"})
+    assert site.restore(BACKUP="1", OPTION="--with-ttl") == [1], "BACKUP chooses the older one"
+    assert site.map() == {"order": "7", "price": "1", "session": "ann"}, "OPTION reaches the command"
 
 
 def test_a_sidecar_that_has_lost_its_group_gives_up_nothing(site):
@@ -170,7 +161,7 @@ def test_a_sidecar_that_has_lost_its_group_gives_up_nothing(site):
     site.back_up()
 
     alone = {"SERVICE_DNS_NAME": new_ip(), "READY_TIMEOUT": "1s"}
-    site.check_harmless_failure("a run with such a sidecar", "incomplete", site.try_to_back_up, guest=alone, GIVE_UP="all")
+    site.check_harmless_failure("incomplete", site.try_to_back_up, guest=alone, GIVE_UP="all")
 
 
 def test_the_manuals_commands_undo_a_mistake(site):
@@ -185,17 +176,17 @@ def test_the_manuals_commands_undo_a_mistake(site):
 
     look, undo = [it.partition(" restore ")[2].split() for it in block("docs/OPERATIONS.md", "--overwrite").splitlines()]
     keys = [it for it in log_of(site.try_to_restore(*look)).splitlines() if not it.startswith("gossip-sidecar: ")]
-    same("the first command names the keys that would change", keys, ["flags/changed", "flags/deleted"])
+    assert keys == ["flags/changed", "flags/deleted"], "the first command names the keys that would change"
 
     site.back_up()
     log = log_of(site.try_to_restore(*look))
-    check("add --backup 12" in log and log.startswith("\n".join(keys)), "it passes over a backup that holds the mistake", log)
-    site.check_harmless_failure("an undo without a number", "may hold the mistake", site.try_to_restore, *look[:-1])
+    assert "add --backup 12" in log and log.startswith("\n".join(keys)), "it passes over a backup that holds the mistake"
+    site.check_harmless_failure("may hold the mistake", site.try_to_restore, *look[:-1])
 
     files = site.files()
     site.restore(*undo)
-    same("the second brings them back, and no login", site.map(), flags | {"flags/new": "on", "price": "2"})
-    same("and leaves the folder as it is", site.files(), files)
+    assert site.map() == flags | {"flags/new": "on", "price": "2"}, "the second brings them back, and no login"
+    assert site.files() == files, "it leaves the folder as it is"
 
 
 def test_the_manuals_line_for_cron_makes_backups_that_restore_takes(site):
@@ -206,7 +197,7 @@ def test_the_manuals_line_for_cron_makes_backups_that_restore_takes(site):
     run(BINARY, *(it.format(site.pod.ip) for it in words), env={})
     site.lose_map()
     run(BINARY, "restore", *(it.format(site.pod.ip) for it in words[1:]), env={})
-    same("the map is back", (site.map(), site.serials()), ({"price": "1"}, [1, 2]))
+    assert (site.map(), site.serials()) == ({"price": "1"}, [1, 2]), "the map is back"
 
 
 def test_a_restore_fits_the_groups_limits(site):
@@ -218,21 +209,24 @@ def test_a_restore_fits_the_groups_limits(site):
 
     site.lose_map(**limits)
     site.restore()
-    check(site.map() == large, "keys and values beyond the default limits come back")
+
+    # A diff of values of this size would take minutes.
+    is_restored = site.map() == large
+    assert is_restored, "keys and values beyond the default limits come back"
 
 
 def test_an_empty_or_incomplete_export_is_no_backup(site):
-    site.check_harmless_failure("the backup of an empty map", "write a key", site.try_to_back_up)
+    site.check_harmless_failure("write a key", site.try_to_back_up)
     site.put(**{f"page-{number}": "x" * 500_000 for number in range(4)})
     site.back_up()
 
     alone = {"SERVICE_DNS_NAME": new_ip(), "READY_TIMEOUT": "1s"}
-    site.check_harmless_failure("a backup that finds no group", "incomplete", site.try_to_back_up, guest=alone)
+    site.check_harmless_failure("incomplete", site.try_to_back_up, guest=alone)
 
     cramped = {"MAX_STORE_BYTES": "1MiB", "READY_TIMEOUT": "1s"}
-    site.check_harmless_failure("a backup that is too small", "incomplete", site.try_to_back_up, guest=cramped)
+    site.check_harmless_failure("incomplete", site.try_to_back_up, guest=cramped)
     site.back_up(guest=cramped | {"MAX_STORE_BYTES": "4MiB", "READY_TIMEOUT": "2m"})
-    same("with a higher limit it succeeds", site.serials(), [1, 2])
+    assert site.serials() == [1, 2], "with a higher limit it succeeds"
 
 
 # --- uploads ---
@@ -246,12 +240,11 @@ def with_upload():
 
 def serve_s3(site):
     """Returns the folder of the buckets, and the variables of the Secret that leads there."""
-    buckets, ip = site.top / "s3", new_ip()
+    buckets, ip = site.stage.folder / "s3", new_ip()
     buckets.mkdir()
 
     command = ["rclone", "serve", "s3", buckets, f"--addr={ip}:9000", "--auth-key=site,secret", "--dir-cache-time=0", "--config="]
-    server = site.stack.enter_context(subprocess.Popen(command, stderr=subprocess.DEVNULL))
-    site.stack.callback(server.kill)
+    site.stage.spawn(command, stderr=subprocess.DEVNULL)
 
     def is_listening():
         with socket.socket() as probe:
@@ -272,18 +265,18 @@ def test_a_failed_upload_fails_the_job_and_the_next_one_makes_up_for_it(site):
     upload = {"cronjob": with_upload()} | secret
     site.put(price=1)
 
-    check_failure("an upload without a bucket", "NoSuchBucket", site.try_to_back_up(**upload))
-    same("it creates none, and the volume has the backup all the same", (list(buckets.iterdir()), site.serials()), ([], [1]))
+    check_failure("NoSuchBucket", site.try_to_back_up(**upload))
+    assert (list(buckets.iterdir()), site.serials()) == ([], [1]), "it creates no bucket, and the volume has the backup all the same"
 
     (buckets / "backups").mkdir()
     site.back_up(**upload)
     [folder] = (buckets / "backups").iterdir()
     uploaded = contents_of(folder)
-    same("the next run uploads both backups, and nothing else", (uploaded, len(list(folder.iterdir()))), (contents_of(site.volume), 2))
+    assert (uploaded, len(list(folder.iterdir()))) == (contents_of(site.volume), 2), "the next run uploads both backups, and nothing else"
 
     site.file_of(1).write_text("damaged")
     site.back_up(**upload)
-    check(uploaded.items() < contents_of(folder).items(), "a file that was damaged on the volume does not replace its copy")
+    assert uploaded.items() < contents_of(folder).items(), "a file that was damaged on the volume does not replace its copy"
 
 
 def test_the_sites_of_a_fleet_upload_to_folders_of_their_own(site):
@@ -297,18 +290,14 @@ def test_the_sites_of_a_fleet_upload_to_folders_of_their_own(site):
         site.back_up(**upload, **variables)
         return [re.sub("[0-9a-f]{8}$", "RANDOM", it.name) for it in set((buckets / "backups").iterdir()) - before]
 
-    same("a site gets a folder", new_folders(), ["localhost.default.shop.RANDOM"])
-    same("and keeps it, even on another node", new_folders(MY_NODE_NAME="node.example.com"), [])
+    assert new_folders() == ["localhost.default.shop.RANDOM"], "a site gets a folder"
+    assert new_folders(MY_NODE_NAME="node.example.com") == [], "it keeps that, even on another node"
 
-    site.volume = shutil.copytree(site.volume, site.top / "clone")
-    same("a clone in another namespace gets its own", new_folders(MY_POD_NAMESPACE="staging"), ["localhost.staging.shop.RANDOM"])
-    same("and so does one of another group", new_folders(MY_POD_NAMESPACE="staging", CLUSTER="cart"), ["localhost.staging.cart.RANDOM"])
+    site.volume = shutil.copytree(site.volume, site.stage.folder / "clone")
+    assert new_folders(MY_POD_NAMESPACE="staging") == ["localhost.staging.shop.RANDOM"], "a clone in another namespace gets its own"
+    assert new_folders(MY_POD_NAMESPACE="staging", CLUSTER="cart") == ["localhost.staging.cart.RANDOM"], "so does one of another group"
 
-    site.volume = site.top / "another-shop"
+    site.volume = site.stage.folder / "another-shop"
     site.volume.mkdir()
-    same("a site with all the same names has another", new_folders(), ["localhost.default.shop.RANDOM"])
-    same("a site can be given a name", new_folders(SITE="york"), ["york"])
-
-
-with suite("backup jobs"):
-    run_tests(map(in_new_site, tests_in(globals())))
+    assert new_folders() == ["localhost.default.shop.RANDOM"], "a site with all the same names has another"
+    assert new_folders(SITE="york") == ["york"], "a site can be given a name"

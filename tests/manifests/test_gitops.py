@@ -1,20 +1,12 @@
-"""The blocks and the advice of docs/HELM.md, under imitations of Flux and Argo CD. Each imitation names the source that it follows.
+"""The blocks and the advice of docs/HELM.md, under imitations of Flux and Argo CD. Each imitation names the source that it follows."""
 
-Usage: tests/manifests/gitops.py    Needs PyYAML, git, kubectl or kustomize, and `.ci/install helm3`.
-The last line is the verdict: "gitops: N passed, N failed".
-"""
-
-import contextlib
 import functools
 import http.server
-import os
 import re
 import shutil
-import tempfile
-import threading
 
+import pytest
 import yaml
-from application import GROUP_LABEL, check_refusal, workload
 from harness import ROOT
 from harness.commands import attempt, output_of, run
 from harness.manifests import (
@@ -31,16 +23,13 @@ from harness.manifests import (
     try_to_kustomize,
 )
 from harness.pages import CLUSTER_INSTALL, block
-from harness.report import run_tests, same, suite, tests_in
+
+from .application import GROUP_LABEL, assert_refused, workload
 
 PAGE = "docs/HELM.md"
 NESTED = block(PAGE, "# apps/my-shop/kustomization.yaml")
 CHART = ROOT / "tests/deploy/foreign-chart"
 WAVE = "argocd.argoproj.io/sync-wave"
-
-
-def without_dot_files(top):
-    return {"PATH": os.environ["PATH"], "HOME": top}
 
 
 def nested(document, install=NESTED, **fields):
@@ -87,7 +76,7 @@ def deploy(files, **overrides):
 def test_a_nested_clone_is_committed_only_without_its_history():
     def committed_files(keeps_history):
         with repository({}) as top:
-            git = functools.partial(run, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", env=without_dot_files(top))
+            git = functools.partial(run, "git", "-c", "user.name=test", "-c", "user.email=test@example.com")
             git("init", cwd=top / "gossip-sidecar")
             git("add", ".", cwd=top / "gossip-sidecar")
             git("commit", "--message=Release", cwd=top / "gossip-sidecar")
@@ -99,8 +88,8 @@ def test_a_nested_clone_is_committed_only_without_its_history():
             git("add", ".", cwd=top)
             return git("ls-files", cwd=top).splitlines()
 
-    same("of a clone, only the name is committed", committed_files(keeps_history=True), ["gossip-sidecar"])
-    same("without .git, the components are", "gossip-sidecar/deploy/sidecar/kustomization.yaml" in committed_files(False), True)
+    assert committed_files(keeps_history=True) == ["gossip-sidecar"], "of a clone, only the name is committed"
+    assert "gossip-sidecar/deploy/sidecar/kustomization.yaml" in committed_files(False), "without .git, the components are"
 
 
 def test_folders_side_by_side_are_both_deployed():
@@ -109,8 +98,8 @@ def test_folders_side_by_side_are_both_deployed():
 
     with repository(files) as top:
         found = [names_of_init_containers(it) for it in of_kind("Deployment", build_discovered_as_argo(top / "apps"))]
-        same("Argo CD deploys the application without and with the sidecar", found, [["migrate"], ["gossip-sidecar", "migrate"]])
-        same("Flux fails", "already registered id" in build_discovered_as_flux(top / "apps").stderr, True)
+        assert found == [["migrate"], ["gossip-sidecar", "migrate"]], "Argo CD deploys the application without and with the sidecar"
+        assert "already registered id" in build_discovered_as_flux(top / "apps").stderr, "Flux fails"
 
 
 def test_the_nested_layout_is_deployed_once():
@@ -118,22 +107,22 @@ def test_the_nested_layout_is_deployed_once():
         by_argo = build_discovered_as_argo(top / "apps")
         by_flux = objects_in(output_of(build_discovered_as_flux(top / "apps")))
 
-    same("both programs deploy the same", by_flux, by_argo)
+    assert by_flux == by_argo, "both programs deploy the same"
 
     images = yaml.safe_load(CLUSTER_INSTALL)["images"]
     expected = kustomize(layer([workload(name="my-shop")]), layer([], ["sidecar", "budget", "backup"], images=images))
-    same("that is what the manual's install gives", by_flux, expected)
+    assert by_flux == expected, "that is what the manual's install gives"
 
 
-def test_an_override_needs_the_rendered_image():
+@pytest.mark.parametrize(("name", "tag"), [("my-shop", "old"), ("registry.example.com/my-shop", "new")])
+def test_an_override_needs_the_rendered_image(name, tag):
     document = workload(name="my-shop")
     pod_of(document)["spec"]["containers"][0]["image"] = "my-shop"
     files = nested(document, images=[{"name": "my-shop", "newName": "registry.example.com/my-shop", "newTag": "old"}])
 
-    for name, tag in [("my-shop", "old"), ("registry.example.com/my-shop", "new")]:
-        [found] = of_kind("Deployment", deploy(files, images=[{"name": name, "newTag": "new"}]))
-        image = pod_of(found)["spec"]["containers"][0]["image"]
-        same(f"an override of {name} deploys the {tag} tag", image, f"registry.example.com/my-shop:{tag}")
+    [found] = of_kind("Deployment", deploy(files, images=[{"name": name, "newTag": "new"}]))
+    image = pod_of(found)["spec"]["containers"][0]["image"]
+    assert image == f"registry.example.com/my-shop:{tag}"
 
 
 def test_a_controllers_patches_run_after_the_components():
@@ -147,86 +136,75 @@ def test_a_controllers_patches_run_after_the_components():
         return {it["name"]: it["persistentVolumeClaim"]["claimName"] for it in volumes if "persistentVolumeClaim" in it}
 
     by_position = [{"op": "replace", "path": "/spec/template/spec/volumes/1/persistentVolumeClaim/claimName", "value": "site"}]
-    same("a patch of the second volume hits the first", claims_after(by_position), {"uploads": "site", "data": "data"})
+    assert claims_after(by_position) == {"uploads": "site", "data": "data"}, "a patch of the second volume hits the first"
 
     pod = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "site"}}]}
     by_name = {"kind": "Deployment", "metadata": {"name": "any"}, "spec": {"template": {"spec": pod}}}
-    same("a patch by name hits its volume", claims_after(by_name), {"uploads": "uploads", "data": "site"})
+    assert claims_after(by_name) == {"uploads": "uploads", "data": "site"}, "a patch by name hits its volume"
 
 
 def test_a_controllers_patch_cannot_make_rollouts_lose_the_map():
     patch = {"target": {"kind": "Deployment"}, "patch": "{kind: any, metadata: {name: any}, spec: {strategy: {type: Recreate}}}"}
     with repository(nested(workload(name="my-shop"), NESTED + yaml.safe_dump([patch]))) as top:
-        check_refusal("Recreate", attempt(*KUSTOMIZE, top / "apps/my-shop"), "every rollout loses the map")
+        assert_refused(attempt(*KUSTOMIZE, top / "apps/my-shop"), "every rollout loses the map")
 
 
 def test_the_empty_list_of_patches_can_go():
     # Build in Argo CD's util/kustomize appends to `patches` only if that key is absent or a list.
     shortened = NESTED.removesuffix("patches:\n")
-    same("without its last line, the kustomization lacks the key", "patches" in yaml.safe_load(shortened), False)
+    assert "patches" not in yaml.safe_load(shortened), "without its last line, the kustomization lacks the key"
 
     document = workload(name="my-shop")
-    same("and renders the same", deploy(nested(document, shortened)), deploy(nested(document)))
+    assert deploy(nested(document, shortened)) == deploy(nested(document)), "it renders the same"
 
 
-def test_the_claims_join_the_workloads_wave():
+@pytest.mark.parametrize("wave", [None, "2"], ids=["without the patch", "with the patch"])
+def test_the_claims_join_the_workloads_wave(wave):
     document = workload(name="my-shop", annotations={WAVE: "2"})
+    patch = block(PAGE, WAVE) if wave else ""
 
-    for patch, wave in [("", None), (block(PAGE, WAVE), "2")]:
-        claims = of_kind("PersistentVolumeClaim", deploy(nested(document, with_claim(NESTED) + patch)))
-        annotations = [it["metadata"]["annotations"] for it in claims]
+    claims = of_kind("PersistentVolumeClaim", deploy(nested(document, with_claim(NESTED) + patch)))
+    annotations = [it["metadata"]["annotations"] for it in claims]
 
-        same(f"{'with' if patch else 'without'} the patch, both claims' wave is {wave}", [it.get(WAVE) for it in annotations], [wave] * 2)
-        same("and Argo CD prunes neither", [it["argocd.argoproj.io/sync-options"] for it in annotations], ["Prune=false"] * 2)
-        same("nor deletes one with the application", [it["helm.sh/resource-policy"] for it in annotations], ["keep"] * 2)
+    assert [it.get(WAVE) for it in annotations] == [wave] * 2
+    assert [it["argocd.argoproj.io/sync-options"] for it in annotations] == ["Prune=false"] * 2, "Argo CD prunes neither"
+    assert [it["helm.sh/resource-policy"] for it in annotations] == ["keep"] * 2, "nor deletes one with the application"
 
-        cronjobs = of_kind("CronJob", deploy(nested(document, NESTED + patch)))
-        same("the CronJobs have that wave too", [it["metadata"].get("annotations", {}).get(WAVE) for it in cronjobs], [wave] * 2)
-
-
-class QuietHandler(http.server.SimpleHTTPRequestHandler):
-    def log_message(self, *_):
-        pass
+    cronjobs = of_kind("CronJob", deploy(nested(document, NESTED + patch)))
+    assert [it["metadata"].get("annotations", {}).get(WAVE) for it in cronjobs] == [wave] * 2, "the CronJobs have the claims' wave"
 
 
-@contextlib.contextmanager
-def chart_repository():
-    """Serves somebody else's chart on loopback, and yields the URL."""
-    with tempfile.TemporaryDirectory() as folder:
-        output_of(try_helm("helm3", "package", CHART, "--destination", folder))
-        output_of(try_helm("helm3", "repo", "index", folder))
+@pytest.fixture
+def chart_repository(stage):
+    """The URL of a server on loopback that has somebody else's chart."""
+    output_of(try_helm("helm3", "package", CHART, "--destination", stage.folder))
+    output_of(try_helm("helm3", "repo", "index", stage.folder))
 
-        handler = functools.partial(QuietHandler, directory=folder)
-        with http.server.HTTPServer(("127.0.0.1", 0), handler) as server:
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            try:
-                yield f"http://127.0.0.1:{server.server_port}"
-            finally:
-                server.shutdown()
+    url, _ = stage.serve(functools.partial(http.server.SimpleHTTPRequestHandler, directory=stage.folder))
+    return url
 
 
-def test_argo_takes_a_chart_through_kustomize():
+def test_argo_takes_a_chart_through_kustomize(chart_repository):
     roles, install = "with-sidecar/chart/kustomization.yaml", "with-sidecar/kustomization.yaml"
     files = {it: block("docs/HELM.md", f"# {it}") for it in [roles, install]}
     files["with-sidecar/chart/values.yaml"] = "podAnnotations: {from: values}"
 
-    with chart_repository() as url:
-        charts, count = re.subn(r"https://\S+", url, block(PAGE, "helmCharts:"))
-        assert count == 1, "the block names one repository"
-        files[roles] = files[roles].replace("resources: [/dev/stdin]\n", charts)
+    charts, count = re.subn(r"https://\S+", chart_repository, block(PAGE, "helmCharts:"))
+    assert count == 1, "the block names one repository"
+    files[roles] = files[roles].replace("resources: [/dev/stdin]\n", charts)
 
-        # Older versions of kustomize cannot run Helm 4.
-        with repository(files) as top:
-            options = ["--enable-helm", "--helm-command=helm3"]
-            objects = objects_in(run(*KUSTOMIZE, *options, top / "with-sidecar", env=without_dot_files(top)))
+    # Older versions of kustomize cannot run Helm 4.
+    with repository(files) as top:
+        options = ["--enable-helm", "--helm-command=helm3"]
+        objects = objects_in(run(*KUSTOMIZE, *options, top / "with-sidecar"))
 
     members = {it["metadata"]["name"]: it for it in of_kind("Deployment", objects) if "gossip-sidecar" in names_of_init_containers(it)}
     groups = {name: settings_of(it)["CLUSTER"] for name, it in members.items()}
-    same("the workloads with a role share a map", groups, {"my-shop": "my-shop", "my-shop-worker": "my-shop"})
-    same("the values are used", pod_of(members["my-shop"])["metadata"]["annotations"], {"from": "values"})
+    assert groups == {"my-shop": "my-shop", "my-shop-worker": "my-shop"}, "the workloads with a role share a map"
+    assert pod_of(members["my-shop"])["metadata"]["annotations"] == {"from": "values"}, "the values are used"
 
     services = [it["metadata"] for it in of_kind("Service", objects) if it["metadata"]["name"] in ["my-shop-gossip", "my-shop-ready"]]
-    same("both Services are in the release's namespace", [it["namespace"] for it in services], ["prod", "prod"])
+    assert [it["namespace"] for it in services] == ["prod", "prod"], "both Services are in the release's namespace"
 
 
 def test_a_helm_release_takes_the_plain_blocks():
@@ -238,10 +216,10 @@ def test_a_helm_release_takes_the_plain_blocks():
     before, after = kustomize(layer(chart)), kustomize(layer(chart, **renderer["kustomize"]))
 
     [patched] = [it for it in after if it not in before]
-    same("one workload is patched", pod_of(patched)["metadata"]["labels"][GROUP_LABEL], patched["metadata"]["name"])
-    same("both Services list its pods", [selects({"matchLabels": it["spec"]["selector"]}, patched) for it in services], [True, True])
-    same("they are those of plain.yaml", services, of_kind("Service", objects_in((ROOT / "deploy/plain.yaml").read_text())))
-    same("the sidecar starts first", names_of_init_containers(patched), ["gossip-sidecar", "migrate"])
+    assert pod_of(patched)["metadata"]["labels"][GROUP_LABEL] == patched["metadata"]["name"], "one workload is patched"
+    assert [selects({"matchLabels": it["spec"]["selector"]}, patched) for it in services] == [True, True], "both Services list its pods"
+    assert services == of_kind("Service", objects_in((ROOT / "deploy/plain.yaml").read_text())), "they are those of plain.yaml"
+    assert names_of_init_containers(patched) == ["gossip-sidecar", "migrate"], "the sidecar starts first"
 
 
 def test_a_helm_release_keeps_the_charts_own_affinity():
@@ -252,14 +230,10 @@ def test_a_helm_release_keeps_the_charts_own_affinity():
     own_term = {"weight": 1, "podAffinityTerm": {"topologyKey": "topology.kubernetes.io/zone"}}
     document = workload(name="my-shop")
     pod_of(document)["spec"]["affinity"] = {"podAntiAffinity": {preferred: [own_term]}}
-    check_refusal("a chart's own preferred term", try_to_kustomize(layer([document], patches=[container, spreading])), preferred)
+    assert_refused(try_to_kustomize(layer([document], patches=[container, spreading])), preferred)
 
     # As the file's comment says.
     appending = spreading | {"patch": yaml.safe_dump(yaml.safe_load(spreading["patch"])[2:])}
     [patched] = kustomize(layer([document], patches=[container, appending]))
     first, second = pod_of(patched)["spec"]["affinity"]["podAntiAffinity"][preferred]
-    same("without the first two operations, both terms are there", [first, second["weight"]], [own_term, 100])
-
-
-with suite("gitops"):
-    run_tests(tests_in(globals()))
+    assert [first, second["weight"]] == [own_term, 100], "without the first two operations, both terms are there"
