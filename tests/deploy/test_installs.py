@@ -1,9 +1,4 @@
-"""Holds the copies of the sidecar's container together, and checks what every supplied install must have.
-
-Usage: tests/deploy/installs.py    Needs Python with kubernetes-validate, kubectl, and `.ci/install helm`.
-
-The last line is the verdict: "installs: N passed, N failed".
-"""
+"""Holds the copies of the sidecar's container together, and checks what every supplied install must have."""
 
 import copy
 import re
@@ -11,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 import kubernetes_validate
-from admission import inject
+import pytest
 from harness import ROOT
 from harness.commands import output_of, run
 from harness.manifests import (
@@ -25,7 +20,11 @@ from harness.manifests import (
     try_to_template,
     write_chart,
 )
-from harness.report import run_tests, same, suite, tests_in
+
+from .admission import inject
+
+# So that the installs are rendered only once.
+pytestmark = pytest.mark.xdist_group("installs")
 
 MODEL = "deploy/internal/install/sidecar.yaml"
 CHART = "deploy/helm/templates/_pod.tpl"
@@ -137,7 +136,7 @@ def by_helm_release(deployment):
 
 
 def workload_in(objects):
-    """For a CronJob, its Job. The restore's suspended CronJob has the backup's sidecar, as tests/manifests/backup.py checks."""
+    """For a CronJob, its Job. The restore's suspended CronJob has the backup's sidecar, as tests/manifests/test_backup.py checks."""
     kinds = ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"]
     [found] = [it for it in objects if it["kind"] in kinds and not it["spec"].get("suspend")]
     return found["spec"].get("jobTemplate", found)
@@ -167,7 +166,8 @@ def supplied_files():
     return {str(it.relative_to(ROOT)): it.read_text() for it in paths if it.is_file()}
 
 
-def render_installs():
+@pytest.fixture(scope="module")
+def installs():
     """The objects of each install, by the file that has its container, or by the example's folder."""
     installers = {MODEL: by_kustomize, CHART: by_chart, INJECTION: by_injection, HELM_RELEASE: by_helm_release}
     installs = {path: install(application()) for path, install in installers.items()}
@@ -177,13 +177,15 @@ def render_installs():
     return installs | {str(it.relative_to(ROOT)): objects_in(run(*KUSTOMIZE, it)) for it in examples}
 
 
-def test_the_copies_differ_only_as_intended(installs):
+def test_every_copy_of_the_container_is_compared():
     copies = {path for path, text in supplied_files().items() if re.search(r'health"?, "?--ready', text)}
-    same("every copy of the container is compared", copies, {MODEL, *DIFFERENCES})
+    assert copies == {MODEL, *DIFFERENCES}
 
-    for path, intended in DIFFERENCES.items():
-        found = differences(container_in(installs[MODEL]), container_in(installs[path]))
-        same(f"{path} has the model's container, apart from {len(intended)} fields", found, intended)
+
+@pytest.mark.parametrize(("path", "intended"), DIFFERENCES.items(), ids=list(DIFFERENCES))
+def test_a_copy_differs_only_as_intended(installs, path, intended):
+    found = differences(container_in(installs[MODEL]), container_in(installs[path]))
+    assert found == intended
 
 
 def test_every_install_has_a_key(installs):
@@ -192,24 +194,24 @@ def test_every_install_has_a_key(installs):
         [mount] = [it for it in container["volumeMounts"] if container["env"]["GOSSIP_KEY_FILE"] == f"{it['mountPath']}/gossip.keys"]
         [volume] = [it for it in spec_in(objects)["volumes"] if it["name"] == mount["name"]]
 
-        same(f"{name} reads its key from the group's Secret", volume["secret"], {"secretName": f"{container['env']['CLUSTER']}-gossip"})
-        same(f"{name} requires the key", container["env"].get("GOSSIP_KEY_MODE") or "require", "require")
-        same(f"{name} brings no Secret and no policy", [it for it in objects if it["kind"] in ["Secret", "NetworkPolicy"]], [])
+        assert volume["secret"] == {"secretName": f"{container['env']['CLUSTER']}-gossip"}, name
+        assert (container["env"].get("GOSSIP_KEY_MODE") or "require") == "require", f"{name} requires the key"
+        assert [it for it in objects if it["kind"] in ["Secret", "NetworkPolicy"]] == [], f"{name} brings no Secret and no policy"
 
 
 def test_the_memory_limit_decides_every_maps_size(installs):
     for name, objects in installs.items():
-        same(f"{name} sets no MAX_STORE_BYTES", "MAX_STORE_BYTES" in str(objects), False)
+        assert "MAX_STORE_BYTES" not in str(objects), f"{name} sets no MAX_STORE_BYTES"
 
     # The chart sets it on request, and the alerts and the dashboard name it in their advice.
     texts = {path: text for path, text in supplied_files().items() if not path.startswith(("deploy/helm/", "deploy/monitoring/"))}
-    same("nor does any component", [path for path, text in texts.items() if "MAX_STORE_BYTES" in text], [])
+    assert [path for path, text in texts.items() if "MAX_STORE_BYTES" in text] == [], "nor does any component"
 
 
-def test_no_file_contains_a_key(_):
+def test_no_file_contains_a_key():
     key_or_secret = r"[A-Za-z0-9+/]{43}=|kind: Secret|^secretGenerator:"
     manifests = {path: text for path, text in supplied_files().items() if not path.endswith(".md")}
-    same("no manifest contains a key", [path for path, text in manifests.items() if re.search(key_or_secret, text, re.MULTILINE)], [])
+    assert [path for path, text in manifests.items() if re.search(key_or_secret, text, re.MULTILINE)] == []
 
 
 def test_every_group_has_the_ready_service_and_is_spread(installs):
@@ -221,15 +223,15 @@ def test_every_group_has_the_ready_service_and_is_spread(installs):
         group = {"gossip-sidecar/group": settings["CLUSTER"]}
         [ready] = [it["spec"] for it in objects if it["metadata"]["name"] == settings["READY_DNS_NAME"].partition(".")[0]]
         found = ready["clusterIP"], ready["selector"], ready.get("publishNotReadyAddresses")
-        same(f"{name} has a Service that lists the ready pods", found, ("None", group, None))
+        assert found == ("None", group, None), f"{name} has a Service that lists the ready pods"
 
         term = copy.deepcopy(TERM)
         term["podAffinityTerm"]["labelSelector"]["matchLabels"] = group
         expected = None if workload_in(objects)["kind"] == "DaemonSet" else {"podAntiAffinity": {PREFERRED: [term]}}
-        same(f"{name} spreads the pods, unless they are a DaemonSet's", spec_in(objects).get("affinity"), expected)
+        assert spec_in(objects).get("affinity") == expected, name
 
 
-def test_the_applications_own_affinity_stays(_):
+def test_the_applications_own_affinity_stays():
     own_term = {"topologyKey": "topology.kubernetes.io/zone", "labelSelector": {"matchLabels": {"app": "database"}}}
     preferred = {"weight": 100, "podAffinityTerm": own_term}
     required = {"requiredDuringSchedulingIgnoredDuringExecution": [own_term]}
@@ -239,7 +241,7 @@ def test_the_applications_own_affinity_stays(_):
         expected = own | {"podAntiAffinity": anti_affinity | {PREFERRED: [*anti_affinity.get(PREFERRED, []), TERM]}}
 
         for install in [by_chart, by_injection]:
-            same(f"{install.__name__} adds its term to {own}", spec_in(install(application(affinity=own)))["affinity"], expected)
+            assert spec_in(install(application(affinity=own)))["affinity"] == expected, f"{install.__name__} with {own}"
 
 
 def test_injection(installs):
@@ -247,33 +249,29 @@ def test_injection(installs):
         return [[it["name"] for it in spec_in(objects)[key]] for key in ["initContainers", "volumes"]]
 
     furnished = application(volumes=[{"name": "data", "emptyDir": {}}])
-    same("injection keeps the pod's own lists", names(by_injection(furnished)), [["gossip-sidecar", "migrate"], ["data", "gossip-key"]])
+    assert names(by_injection(furnished)) == [["gossip-sidecar", "migrate"], ["data", "gossip-key"]], "injection keeps the pod's own lists"
 
     bare = application()
     del pod_of(bare)["spec"]["initContainers"]
-    same("and adds those that are missing", names(by_injection(bare)), [["gossip-sidecar"], ["gossip-key"]])
+    assert names(by_injection(bare)) == [["gossip-sidecar"], ["gossip-key"]], "it adds those that are missing"
 
     accepting = by_injection(application(), **{"gossip-sidecar/key-mode": "accept"})
-    same("a label sets the key's mode", container_in(accepting)["env"]["GOSSIP_KEY_MODE"], "accept")
+    assert container_in(accepting)["env"]["GOSSIP_KEY_MODE"] == "accept", "a label sets the key's mode"
 
     of_daemon_set = by_injection(application(), **{"pod-template-generation": "1"})
-    same("a DaemonSet's pod gets no affinity", "affinity" in spec_in(of_daemon_set), False)
+    assert "affinity" not in spec_in(of_daemon_set), "a DaemonSet's pod gets no affinity"
 
     def services(name):
         return [it for it in installs[name] if it["kind"] == "Service"]
 
-    same("the Services are those of the component", services(INJECTION), services(MODEL))
+    assert services(INJECTION) == services(MODEL), "the Services are those of the component"
 
 
-def test_budgets_that_a_daemon_set_may_get(installs):
+@pytest.mark.parametrize("name", [CHART, INJECTION])
+def test_budgets_that_a_daemon_set_may_get(installs, name):
     """Kubernetes cannot count the replicas of a Job or DaemonSet, and then allows no eviction."""
     labels = ["batch.kubernetes.io/job-name", "pod-template-generation"]
     selector = {"matchLabels": GROUP, "matchExpressions": [{"key": it, "operator": "DoesNotExist"} for it in labels]}
 
-    for name in [CHART, INJECTION]:
-        [budget] = [it["spec"] for it in installs[name] if it["kind"] == "PodDisruptionBudget"]
-        same(f"the budget of {name} leaves out their pods", budget, {"maxUnavailable": 1, "selector": selector})
-
-
-with suite("installs"):
-    run_tests(tests_in(globals()), render_installs())
+    [budget] = [it["spec"] for it in installs[name] if it["kind"] == "PodDisruptionBudget"]
+    assert budget == {"maxUnavailable": 1, "selector": selector}

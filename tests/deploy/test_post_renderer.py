@@ -1,21 +1,14 @@
-"""Renders somebody else's chart through the post-renderer of docs/HELM.md, with Helm 3 and 4.
-
-Usage: tests/deploy/post_renderer.py    Needs PyYAML, kubectl, and `.ci/install helm helm3`.
-
-The last line is the verdict: "post-renderer: N passed, N failed".
-"""
+"""Renders somebody else's chart through the post-renderer of docs/HELM.md, with Helm 3 and 4."""
 
 import os
 import re
 import shutil
-import tempfile
-from pathlib import Path
 
+import pytest
 from harness import ROOT
 from harness.commands import attempt, output_of
 from harness.manifests import init_container, objects_in, pod_of, selects, settings_of
 from harness.pages import block
-from harness.report import run_tests, same, suite, tests_in
 
 PAGE = "docs/HELM.md"
 ROLES = "with-sidecar/chart/kustomization.yaml"
@@ -36,9 +29,9 @@ def by_name(text):
 class User:
     """Has followed the page's steps in the folder that holds this repository and the chart, and has a home without plugins or clusters."""
 
-    def __init__(self, helm, top):
+    def __init__(self, helm, home):
         self.helm = helm
-        self.home = Path(tempfile.mkdtemp(dir=top, prefix="with space"))
+        self.home = home
         self.folder = self.home / "shop"
         shutil.copytree(ROOT / "deploy", self.folder / "gossip-sidecar/deploy")
         shutil.copytree(ROOT / "tests/deploy/foreign-chart", self.folder / "my-shop")
@@ -71,18 +64,20 @@ class User:
     def render_chart_alone(self):
         return by_name(output_of(self.shell(f"{self.helm} template my-shop ./my-shop")))
 
-    def check_refusal(self, text, words):
+    def assert_refused(self, words):
         done = self.shell(self.command)
-        self.same(text, [done.returncode, done.stdout], [1, ""])
+        assert [done.returncode, done.stdout] == [1, ""]
 
         # Helm 4 drops what a plugin prints.
         if self.helm == "helm":
             [diagnosis] = re.findall(r"`(helm template [^`]*/render)`", (ROOT / PAGE).read_text())
             done = self.shell(diagnosis)
-        self.same(f"the user is told {words!r}", words in done.stderr, True)
+        assert words in done.stderr
 
-    def same(self, text, found, expected):
-        same(f"{self.helm}: {text}", found, expected)
+
+@pytest.fixture(params=INSTALLS)
+def user(request, tmp_path):
+    return User(request.param, tmp_path / "with space")
 
 
 def test_group(user):
@@ -90,19 +85,19 @@ def test_group(user):
     members = [objects[name] for name in MEMBERS]
 
     settings = [settings_of(it) for it in members]
-    user.same("both workloads are of one group", [it["CLUSTER"] for it in settings], ["my-shop"] * 2)
+    assert [it["CLUSTER"] for it in settings] == ["my-shop"] * 2, "both workloads are of one group"
 
     images = {init_container(it)["image"].partition(":")[0] for it in members}
-    user.same("they run the user's image", images, {"registry.example.com/gossip-sidecar"})
+    assert images == {"registry.example.com/gossip-sidecar"}, "they run the user's image"
 
     volumes = {it["name"]: it for it in pod_of(members[1])["spec"]["volumes"]}
-    user.same("a member keeps its volume", volumes["cache"], {"name": "cache", "emptyDir": {}})
-    user.same("and mounts the group's key", volumes["gossip-key"]["secret"]["secretName"], "my-shop-gossip")
+    assert volumes["cache"] == {"name": "cache", "emptyDir": {}}, "a member keeps its volume"
+    assert volumes["gossip-key"]["secret"]["secretName"] == "my-shop-gossip", "it mounts the group's key"
 
     deployments = {name: it for name, it in objects.items() if it["kind"] == "Deployment"}
     for service in SERVICES:
         selector = {"matchLabels": objects[service]["spec"]["selector"]}
-        user.same(f"{service} selects them alone", sorted(name for name, it in deployments.items() if selects(selector, it)), MEMBERS)
+        assert sorted(name for name, it in deployments.items() if selects(selector, it)) == MEMBERS, f"{service} selects them alone"
 
 
 def test_bystanders(user):
@@ -110,14 +105,14 @@ def test_bystanders(user):
     before, after = user.render_chart_alone(), user.render()
     bystanders = ["Deployment my-shop-database", "Job my-shop-prepare", "Pod my-shop-test"]
 
-    user.same("only the Services and the budget are added", sorted(after), sorted([*before, *SERVICES, BUDGET]))
-    user.same("the database, the hook and the test stay", [after[it] for it in bystanders], [before[it] for it in bystanders])
-    user.same("no file is left behind", sorted(user.folder.rglob("*")), files)
+    assert sorted(after) == sorted([*before, *SERVICES, BUDGET]), "only the Services and the budget are added"
+    assert [after[it] for it in bystanders] == [before[it] for it in bystanders], "the database, the hook and the test stay"
+    assert sorted(user.folder.rglob("*")) == files, "no file is left behind"
 
 
 def test_lone_workload(user):
     user.replace("my-shop/templates/workloads.yaml", ' (print .Release.Name "-worker")', "")
-    user.same("the page's files fit a chart without a worker", settings_of(user.render()["Deployment my-shop"])["CLUSTER"], "my-shop")
+    assert settings_of(user.render()["Deployment my-shop"])["CLUSTER"] == "my-shop", "the page's files fit a chart without a worker"
 
 
 def test_namespaces(user):
@@ -125,8 +120,8 @@ def test_namespaces(user):
         objects = user.render(f"--namespace=prod {options}")
         return {objects[name]["metadata"].get("namespace") for name in MEMBERS + SERVICES}
 
-    user.same("the Services are in the workloads' namespace", namespaces(""), {"prod"})
-    user.same("or leave it to Helm, as the workloads do", namespaces("--set=namesNamespace=false"), {None})
+    assert namespaces("") == {"prod"}, "the Services are in the workloads' namespace"
+    assert namespaces("--set=namesNamespace=false") == {None}, "or leave it to Helm, as the workloads do"
 
 
 def test_claim(user):
@@ -135,57 +130,51 @@ def test_claim(user):
 
     claims = [it["metadata"] for it in user.render().values() if it["kind"] == "PersistentVolumeClaim"]
     policies = {it["name"]: it.get("annotations", {}).get("helm.sh/resource-policy") for it in claims}
-    user.same("Helm keeps the sidecar's claim, and treats the chart's as before", policies, {"my-shop-gossip": "keep", "uploads": None})
+    assert policies == {"my-shop-gossip": "keep", "uploads": None}, "Helm keeps the sidecar's claim, and treats the chart's as before"
 
 
 def test_budget_of_the_chart(user):
     user.add_template("{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: my-shop-database}}")
-    user.check_refusal("the chart's own budget fails Helm", "gossip-sidecar/covers: other-pods")
+    user.assert_refused("gossip-sidecar/covers: other-pods")
 
     roles = user.folder / ROLES
     roles.write_text(roles.read_text() + block(PAGE, "other-pods"))
     budgets = {name for name, it in user.render().items() if it["kind"] == "PodDisruptionBudget"}
-    user.same("the page's patch keeps both", budgets, {BUDGET, "PodDisruptionBudget my-shop-database"})
+    assert budgets == {BUDGET, "PodDisruptionBudget my-shop-database"}, "the page's patch keeps both"
 
 
 def test_stateful_set(user):
     for name in ["my-shop/templates/workloads.yaml", ROLES]:
         user.replace(name, "kind: Deployment", "kind: StatefulSet")
     user.replace(COMPONENTS, "deploy/sidecar", "deploy/statefulset/sidecar")
-    user.check_refusal("a StatefulSet of one fails Helm", "every rollout loses the map")
+    user.assert_refused("every rollout loses the map")
 
     user.add_component("snapshots/claim")
-    user.same("StatefulSets take their own component", settings_of(user.render()["StatefulSet my-shop-worker"])["CLUSTER"], "my-shop")
+    assert settings_of(user.render()["StatefulSet my-shop-worker"])["CLUSTER"] == "my-shop", "StatefulSets take their own component"
 
 
 def test_misspelt_main_workload(user):
     user.replace(ROLES, "name: my-shop,", "name: my-shpo,")
-    user.check_refusal("a misspelt main workload fails Helm", "nothing selected by MainWorkload")
+    user.assert_refused("nothing selected by MainWorkload")
 
 
 def test_missing_component(user):
     user.add_component("missing")
-    user.check_refusal("a missing component fails Helm", "deploy/missing")
+    user.assert_refused("deploy/missing")
 
 
 def test_charts_that_kustomize_refuses(user):
     config_map = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\n"
 
     user.add_template(f"{config_map}---\n{config_map}")
-    user.check_refusal("an object that is rendered twice fails Helm", "already registered id")
+    user.assert_refused("already registered id")
 
     user.add_template(f"{config_map}data: {{}}\ndata: {{}}\n")
-    user.check_refusal("so does a repeated key", "already defined")
+    user.assert_refused("already defined")
 
 
 def test_hook_without_name(user):
     user.replace("my-shop/templates/hooks.yaml", "name: {{ .Release.Name }}-prepare", "generateName: prepare-")
 
     exit_code = user.shell(user.command).returncode
-    user.same("only Helm 4 fails on a hook without a name", exit_code, {"helm": 1, "helm3": 0}[user.helm])
-
-
-with suite("post-renderer"), tempfile.TemporaryDirectory() as top:
-    for helm in INSTALLS:
-        for test in tests_in(globals()):
-            run_tests([test], User(helm, top))
+    assert exit_code == {"helm": 1, "helm3": 0}[user.helm], "only Helm 4 fails on a hook without a name"

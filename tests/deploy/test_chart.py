@@ -1,22 +1,16 @@
-"""Renders the example of the Helm chart with each kind of value, with Helm 3 and 4, and compares it with the other manifests.
+"""Renders the example of the Helm chart with each kind of value, with Helm 3 and 4, and compares it with the other manifests."""
 
-Usage: tests/deploy/chart.py BINARY    Needs Python with kubernetes-validate, kubectl, patch, and `.ci/install helm helm3`.
-
-The last line is the verdict: "chart: N passed, N failed".
-"""
-
-import itertools
 import json
 import os
 import re
 import shutil
-import sys
 import tempfile
 from pathlib import Path
 
 import kubernetes_validate
+import pytest
 import yaml
-from harness import ROOT, manifests
+from harness import BINARY, ROOT, manifests
 from harness.commands import output_of, run
 from harness.manifests import (
     kustomize,
@@ -27,10 +21,8 @@ from harness.manifests import (
     write_chart,
 )
 from harness.pages import block, block_among, blocks
-from harness.report import run_tests, same, suite, tests_in
 from harness.settings import all_settings, written_defaults
 
-BINARY = Path(sys.argv[1]).resolve()
 PATCH = ROOT / "deploy/example/helm.patch"
 PAGES = ["docs/HELM.md", "docs/internals/CHART.md"]
 TEXT = "".join((ROOT / page).read_text() for page in PAGES)
@@ -197,18 +189,6 @@ class Chart:
         self.helm = helm
         self.folder = folder
 
-    @classmethod
-    def example(cls, helm, top):
-        """Pastes the page's first block in the folder that holds the clone."""
-        folder = top / helm
-        shutil.copytree(ROOT / "deploy", folder / "gossip-sidecar/deploy")
-
-        # Without fuzz, the patch fails as soon as `helm create` makes something else.
-        programs = f'helm() {{ command {helm} "$@"; }}; patch() {{ command patch --fuzz=0 "$@"; }}\n'
-        steps = block("docs/HELM.md", "helm create")
-        run("sh", "-ec", programs + steps, cwd=folder, env={"PATH": os.environ["PATH"], "HOME": folder / "home"})
-        return cls(helm, folder / "my-shop")
-
     def another(self, name, *contents, **options):
         """The further arguments are those of `write_chart`."""
         folder = Path(tempfile.mkdtemp(dir=self.folder.parent)) / name
@@ -234,54 +214,70 @@ class Chart:
         done = self.template(values, **options)
         return done.stderr if done.returncode != 0 else ""
 
-    def same(self, text, found, expected):
-        same(f"{self.helm}: {text}", found, expected)
+
+@pytest.fixture(scope="module", params=["helm", "helm3"])
+def chart(request, tmp_path_factory):
+    """The example, made by the page's first block in the folder that holds the clone. No test changes it."""
+    helm = request.param
+    folder = tmp_path_factory.mktemp(helm)
+    shutil.copytree(ROOT / "deploy", folder / "gossip-sidecar/deploy")
+
+    # Without fuzz, the patch fails as soon as `helm create` makes something else.
+    programs = f'helm() {{ command {helm} "$@"; }}; patch() {{ command patch --fuzz=0 "$@"; }}\n'
+    steps = block("docs/HELM.md", "helm create")
+    run("sh", "-ec", programs + steps, cwd=folder, env={"PATH": os.environ["PATH"], "HOME": folder / "home"})
+    return Chart(helm, folder / "my-shop")
 
 
 def test_defaults(chart):
-    chart.same("it passes lint", "0 chart(s) failed" in output_of(try_helm(chart.helm, "lint", "--strict", chart.folder)), True)
-    chart.same("it renders the same each time", chart.text({}), chart.text({}))
+    assert "0 chart(s) failed" in output_of(try_helm(chart.helm, "lint", "--strict", chart.folder)), "it passes lint"
+    assert chart.text({}) == chart.text({}), "it renders the same each time"
 
     objects = chart.render({})
     test = objects["Pod"]
-    chart.same("the test's pod is no member", "gossip-sidecar/group" in test["metadata"]["labels"], False)
+    assert "gossip-sidecar/group" not in test["metadata"]["labels"], "the test's pod is no member"
     guest = chart.render({"allowPeers": True})["Pod"]["metadata"]["labels"]
-    chart.same("allowPeers lets it in as a guest", guest, test["metadata"]["labels"] | {"gossip-sidecar/guest-of": "my-shop"})
-    chart.same("the workload's selector stays", "gossip-sidecar/group" in objects["Deployment"]["spec"]["selector"]["matchLabels"], False)
+    assert guest == test["metadata"]["labels"] | {"gossip-sidecar/guest-of": "my-shop"}, "allowPeers lets it in as a guest"
+    assert "gossip-sidecar/group" not in objects["Deployment"]["spec"]["selector"]["matchLabels"], "the workload's selector stays"
 
     volumes = pod_of(chart.render({"encryption": {"enabled": False}}, volumes=[{"name": "mine", "emptyDir": {}}]))["spec"]["volumes"]
-    chart.same("the application keeps its volumes", volumes, [{"name": "mine", "emptyDir": {}}])
+    assert volumes == [{"name": "mine", "emptyDir": {}}], "the application keeps its volumes"
 
 
-def test_against_component(chart):
-    application = objects_in((ROOT / "deploy/example/deployment.yaml").read_text())
-    image = {"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar"}
-    for components, values in [
+@pytest.mark.parametrize(
+    ("components", "values"),
+    [
         ([], {}),
         (["mirror"], {"mirror": [{"prefix": "files/"}]}),
         (["allow-peers", "snapshots/claim"], advice("restricts the pods' ingress") | values_for("snapshots/claim")),
-    ]:
-        theirs, ours = by_kind(kustomize(layer(application, ["sidecar", "budget", *components], images=[image]))), chart.render(values)
+    ],
+    ids=["alone", "mirror", "policy and claim"],
+)
+def test_against_component(chart, components, values):
+    application = objects_in((ROOT / "deploy/example/deployment.yaml").read_text())
+    image = {"name": "gossip-sidecar", "newName": "registry.example.com/gossip-sidecar"}
+    theirs, ours = by_kind(kustomize(layer(application, ["sidecar", "budget", *components], images=[image]))), chart.render(values)
 
-        def comparable(objects):
-            # The component's argument only guards against an overlay's METRICS_BIND.
-            container = sidecar_of(objects) | {"env": settings_of(objects), "args": None}
-            container["volumeMounts"] = sorted(container.get("volumeMounts", []), key=lambda it: it["name"])
-            volumes = {it["name"]: it for it in pod_of(objects)["spec"].get("volumes") or []}
-            mirrors = [it | {"args": set(it["args"]) - {"--"}} for name, it in containers_of(objects).items() if "mirror" in name]
-            kinds = ["Service", "ready", "PodDisruptionBudget", "NetworkPolicy", "PersistentVolumeClaim"]
-            return container, mirrors, volumes, [(objects[it]["metadata"]["name"], objects[it]["spec"]) for it in kinds if it in objects]
+    def comparable(objects):
+        # The component's argument only guards against an overlay's METRICS_BIND.
+        container = sidecar_of(objects) | {"env": settings_of(objects), "args": None}
+        container["volumeMounts"] = sorted(container.get("volumeMounts", []), key=lambda it: it["name"])
+        volumes = {it["name"]: it for it in pod_of(objects)["spec"].get("volumes") or []}
+        mirrors = [it | {"args": set(it["args"]) - {"--"}} for name, it in containers_of(objects).items() if "mirror" in name]
+        kinds = ["Service", "ready", "PodDisruptionBudget", "NetworkPolicy", "PersistentVolumeClaim"]
+        return container, mirrors, volumes, [(objects[it]["metadata"]["name"], objects[it]["spec"]) for it in kinds if it in objects]
 
-        # Only kustomize makes variants of a group, and adds labels to selectors. Two of the component's selectors allow for that.
-        del theirs["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
-        if "NetworkPolicy" in theirs:
-            guests = theirs["NetworkPolicy"]["spec"]["ingress"][0]["from"][1]
-            guests["podSelector"] = {"matchLabels": {it["key"]: it["values"][0] for it in guests["podSelector"]["matchExpressions"]}}
+    # Only kustomize makes variants of a group, and adds labels to selectors. Two of the component's selectors allow for that.
+    del theirs["PodDisruptionBudget"]["spec"]["selector"]["matchLabels"]["gossip-sidecar/service"]
+    if "NetworkPolicy" in theirs:
+        guests = theirs["NetworkPolicy"]["spec"]["ingress"][0]["from"][1]
+        guests["podSelector"] = {"matchLabels": {it["key"]: it["values"][0] for it in guests["podSelector"]["matchExpressions"]}}
 
-        # The component refuses a DaemonSet, whereas the chart cannot see the workload's kind.
-        ours["PodDisruptionBudget"]["spec"]["selector"]["matchExpressions"].remove({"key": "pod-template-generation", "operator": "DoesNotExist"})
+    # The component refuses a DaemonSet, whereas the chart cannot see the workload's kind.
+    no_daemon_set = {"key": "pod-template-generation", "operator": "DoesNotExist"}
+    ours["PodDisruptionBudget"]["spec"]["selector"]["matchExpressions"].remove(no_daemon_set)
 
-        chart.same(f"container, volumes and objects are those of the component with {components}", comparable(ours), comparable(theirs))
+    assert comparable(ours) == comparable(theirs)
 
 
 def test_policy(chart):
@@ -289,13 +285,13 @@ def test_policy(chart):
         found = chart.render(values).get("NetworkPolicy")
         return found and {1: "admits peers", 2: "opens all other ports"}[len(found["spec"]["ingress"])]
 
-    chart.same("there is no policy while a key guards the port", policy({}), None)
-    chart.same("unless it is asked for", policy({"networkPolicy": {"enabled": True}}), "opens all other ports")
+    assert policy({}) is None, "there is no policy while a key guards the port"
+    assert policy({"networkPolicy": {"enabled": True}}) == "opens all other ports", "unless it is asked for"
 
     for encryption in [{"enabled": False}, {"mode": "accept"}, {"mode": "send"}]:
         choices = [{}, {"allowPeers": True}, {"networkPolicy": {"enabled": False}}]
         found = [policy({"encryption": encryption} | it) for it in choices]
-        chart.same(f"with {encryption} there is one, unless it is replaced or refused", found, ["opens all other ports", "admits peers", None])
+        assert found == ["opens all other ports", "admits peers", None], encryption
 
 
 def test_second_budget(chart):
@@ -303,33 +299,35 @@ def test_second_budget(chart):
         return "PodDisruptionBudget" in chart.objects(values, **own)
 
     for own in [{}, {"pdb": {}}, {"pdb": {"create": False, "minAvailable": 1}}, {"podDisruptionBudget": {"enabled": False}}]:
-        chart.same(f"the group gets a budget beside the values {own}", has_budget({}, **own), True)
+        assert has_budget({}, **own), f"the group gets a budget beside the values {own}"
 
     for own in [{"pdb": True}, {"pdb": {"create": True}}, {"podDisruptionBudget": {"enabled": True}}, {"pdb": {"minAvailable": 1}}]:
-        chart.same(f"{own} is taken for a second budget", "podDisruptionBudget.enabled to false" in chart.refusal({}, **own), True)
+        assert "podDisruptionBudget.enabled to false" in chart.refusal({}, **own), f"{own} is taken for a second budget"
 
     [both] = re.findall(r"`(podDisruptionBudget: [^`]*)` keeps both", TEXT)
     found = [has_budget(it, pdb={"create": True}) for it in [advice("already covers the pods"), yaml.safe_load(both)]]
-    chart.same("one of the page's lines drops ours, and the other keeps it", found, [False, True])
+    assert found == [False, True], "one of the page's lines drops ours, and the other keeps it"
 
 
 def test_affinity(chart):
     own = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 1, "preference": {}}]}}
     found = pod_of(chart.render({}, affinity=own))["spec"]["affinity"]
-    chart.same("the example adds to its own affinity", [found["nodeAffinity"], "podAntiAffinity" in found], [own["nodeAffinity"], True])
-    chart.same("which stays without the sidecar", pod_of(chart.render(advice("no sidecar"), affinity=own))["spec"]["affinity"], own)
+    assert [found["nodeAffinity"], "podAntiAffinity" in found] == [own["nodeAffinity"], True], "the example adds to its own affinity"
+    assert pod_of(chart.render(advice("no sidecar"), affinity=own))["spec"]["affinity"] == own, "which stays without the sidecar"
 
     for diff in [SHAPES[0], AFFINITY_SHAPE]:
         edited = chart.another("my-shop", deployment_of(diff, "+"))
-        chart.same("the page's lines do the same", pod_of(edited.objects({}, affinity=own))["spec"]["affinity"], found)
+        assert pod_of(edited.objects({}, affinity=own))["spec"]["affinity"] == found, "the page's lines do the same"
 
     twice = chart.another("my-shop", "\n---\n".join([deployment_of(AFFINITY_SHAPE, "+")] * 2))
     first, second = objects_in(twice.text({}, affinity=found))
-    chart.same("one workload's term does not reach the next", second, first)
+    assert second == first, "one workload's term does not reach the next"
 
-    for argument in [".", "(list .)", '(list . "text")']:
-        wrong = chart.another("my-shop", '{{ include "gossip-sidecar.affinity" ' + argument + " }}")
-        chart.same(f"the argument {argument} is refused", "(list . .Values.affinity)" in wrong.refusal({}), True)
+
+@pytest.mark.parametrize("argument", [".", "(list .)", '(list . "text")'])
+def test_the_affinity_refuses_a_wrong_argument(chart, argument):
+    wrong = chart.another("my-shop", '{{ include "gossip-sidecar.affinity" ' + argument + " }}")
+    assert "(list . .Values.affinity)" in wrong.refusal({})
 
 
 def test_ready_service(chart):
@@ -338,44 +336,50 @@ def test_ready_service(chart):
         return "ready" in objects, settings_of(objects).get("READY_DNS_NAME"), sidecar_of(objects)["startupProbe"]["failureThreshold"]
 
     name = "my-shop-ready.shop.svc.cluster.local."
-    chart.same("the example has the ready Service", outcome({}), (True, name, 960))
-    chart.same("a longer startup stays", outcome({"startupSeconds": 2000}), (True, name, 2000))
-    chart.same("a longer READY_TIMEOUT is outlasted", outcome({"settings": {"READY_TIMEOUT": "20m"}}), (True, name, 1230))
-    chart.same("also one in days", outcome({"settings": {"READY_TIMEOUT": "1d2h08m4s5000ms"}}), (True, name, 86400 + 7200 + 480 + 4 + 5 + 30))
+    assert outcome({}) == (True, name, 960), "the example has the ready Service"
+    assert outcome({"startupSeconds": 2000}) == (True, name, 2000), "a longer startup stays"
+    assert outcome({"settings": {"READY_TIMEOUT": "20m"}}) == (True, name, 1230), "a longer READY_TIMEOUT is outlasted"
+    assert outcome({"settings": {"READY_TIMEOUT": "1d2h08m4s5000ms"}}) == (True, name, 86400 + 7200 + 480 + 4 + 5 + 30)
 
-    chart.same("a DaemonSet can limit its wait", settings_of(chart.render(advice("DaemonSet")))["READY_TIMEOUT"], "1m")
+    assert settings_of(chart.render(advice("DaemonSet")))["READY_TIMEOUT"] == "1m", "a DaemonSet can limit its wait"
 
     off = {"readyService": {"enabled": False}}
-    chart.same("without the ready Service nothing of it is left", outcome(off), (False, None, 60))
-    chart.same("the probe allows for a Service of the user's", outcome(off | {"settings": {"READY_DNS_NAME": "a"}}), (False, "a", 960))
+    assert outcome(off) == (False, None, 60), "without the ready Service nothing of it is left"
+    assert outcome(off | {"settings": {"READY_DNS_NAME": "a"}}) == (False, "a", 960), "the probe allows for a Service of the user's"
 
     edge = chart.render({"clusterDomain": "edge.example", "ports": {"peer": 7000}})
-    chart.same("its name is in the cluster's domain", settings_of(edge)["READY_DNS_NAME"], "my-shop-ready.shop.svc.edge.example.")
-    chart.same("its port is the first one's", edge["ready"]["spec"]["ports"], edge["Service"]["spec"]["ports"])
+    assert settings_of(edge)["READY_DNS_NAME"] == "my-shop-ready.shop.svc.edge.example.", "its name is in the cluster's domain"
+    assert edge["ready"]["spec"]["ports"] == edge["Service"]["spec"]["ports"], "its port is the first one's"
 
     longest = chart.render({"group": "x" * 56})["ready"]["metadata"]
-    chart.same("its name fits with the longest group", len(longest["name"]) <= 63, True)
-    chart.same("it is labelled as in the component", longest["labels"], {"gossip-sidecar/ready-of": "x" * 56})
+    assert len(longest["name"]) <= 63, "its name fits with the longest group"
+    assert longest["labels"] == {"gossip-sidecar/ready-of": "x" * 56}, "it is labelled as in the component"
 
 
-def test_memory(chart):
-    features = [
-        {"encryption": {"enabled": False}}, {"snapshots": {"enabled": True}}, {"defaults": [{"configMap": "flags"}]}, {"logChanges": ["a/"]},
-    ]
-    for choice in itertools.product([False, True], repeat=len(features)):
-        values = {name: value for feature in itertools.compress(features, choice) for name, value in feature.items()}
-        objects = chart.render(values)
-        chart.same(f"the size follows from the usual memory: {list(values)}", size_and_memory(objects), [None, "32Mi", "32Mi"])
-        chart.same(f"that is enough for 8 MiB: {list(values)}", needed_memory(objects, MAX_STORE_BYTES="8MiB"), "32Mi")
+@pytest.mark.parametrize("encryption", [{}, {"encryption": {"enabled": False}}], ids=["key", "no key"])
+@pytest.mark.parametrize("snapshots", [{}, {"snapshots": {"enabled": True}}], ids=["no snapshots", "snapshots"])
+@pytest.mark.parametrize("defaults", [{}, {"defaults": [{"configMap": "flags"}]}], ids=["no defaults", "defaults"])
+@pytest.mark.parametrize("log", [{}, {"logChanges": ["a/"]}], ids=["no log", "log"])
+def test_the_usual_memory_is_enough_for_8_mib(chart, encryption, snapshots, defaults, log):
+    objects = chart.render(encryption | snapshots | defaults | log)
+    assert size_and_memory(objects) == [None, "32Mi", "32Mi"]
+    assert needed_memory(objects, MAX_STORE_BYTES="8MiB") == "32Mi"
 
-    for given, size in [("", None), (None, None), ("auto", None), ("4MiB", "4MiB"), ("8Mi", "8Mi"), (8388608, "8388608")]:
-        objects = chart.render({"maxStoreBytes": given})
-        chart.same(f"maxStoreBytes {given!r} is accepted without `memory`", size_and_memory(objects), [size, "32Mi", "32Mi"])
 
+@pytest.mark.parametrize(
+    ("given", "size"),
+    [("", None), (None, None), ("auto", None), ("4MiB", "4MiB"), ("8Mi", "8Mi"), (8388608, "8388608")],
+)
+def test_a_small_size_is_accepted_without_memory(chart, given, size):
+    assert size_and_memory(chart.render({"maxStoreBytes": given})) == [size, "32Mi", "32Mi"]
+
+
+def test_sizes_in_either_spelling_suit_kubernetes_and_the_program(chart):
     settings = {"MAX_KEY_BYTES": "2k", "MAX_VALUE_BYTES": "1.5Mi", "GUEST": "False"}
     objects = chart.render({"maxStoreBytes": "16Mi", "memory": "64MiB", "settings": settings, "mirror": [{"prefix": "a/"}]})
     limits = [containers_of(objects)[name]["resources"]["limits"]["memory"] for name in ["gossip-sidecar", "gossip-mirror"]]
-    chart.same("sizes in either spelling suit both Kubernetes and the program", [limits, bool(needed_memory(objects))], [["64Mi", "38Mi"], True])
+    assert limits == ["64Mi", "38Mi"]
+    assert needed_memory(objects)
 
 
 def test_one_number_enlarges_the_map(chart):
@@ -384,25 +388,25 @@ def test_one_number_enlarges_the_map(chart):
     [number] = values.values()
     objects = chart.render(values)
 
-    chart.same("the page's value sets the request and the limit, and no size", size_and_memory(objects), [None, number, number])
-    chart.same(f"that limit gives {promised} MiB", needed_memory(objects, MAX_STORE_BYTES=f"{promised}MiB"), number)
+    assert size_and_memory(objects) == [None, number, number], "the page's value sets the request and the limit, and no size"
+    assert needed_memory(objects, MAX_STORE_BYTES=f"{promised}MiB") == number, "that limit gives the promised size"
 
 
 def test_defaults_that_are_copied_from_the_help(chart):
     defaults = {name: default for name, default in written_defaults(BINARY).items() if name not in OWN_SETTINGS}
-    chart.same("READY_TIMEOUT is among them", defaults["READY_TIMEOUT"], "auto")
+    assert defaults["READY_TIMEOUT"] == "auto", "READY_TIMEOUT is among them"
 
     usual, copied = chart.render({}), chart.render({"settings": defaults})
-    chart.same("the defaults reach the sidecar", settings_of(copied), settings_of(usual) | defaults)
-    chart.same("and change nothing else", sidecar_of(copied) | {"env": []}, sidecar_of(usual) | {"env": []})
-    chart.same("not even the memory that it needs", needed_memory(copied), needed_memory(usual))
+    assert settings_of(copied) == settings_of(usual) | defaults, "the defaults reach the sidecar"
+    assert sidecar_of(copied) | {"env": []} == sidecar_of(usual) | {"env": []}, "they change nothing else"
+    assert needed_memory(copied) == needed_memory(usual), "not even the memory that it needs"
 
 
-def test_all_values(chart):
+def test_all_values(chart, tmp_path):
+    chart = Chart(chart.helm, shutil.copytree(chart.folder, tmp_path / "my-shop"))
     deployment = chart.folder / "templates/deployment.yaml"
-    original = deployment.read_text()
     own_annotations = "      {{- with .Values.podAnnotations }}\n"
-    deployment.write_text(original.replace(own_annotations + "      annotations:\n", ANNOTATIONS + own_annotations))
+    deployment.write_text(deployment.read_text().replace(own_annotations + "      annotations:\n", ANNOTATIONS + own_annotations))
 
     values = {
         "group": "shop",
@@ -425,7 +429,6 @@ def test_all_values(chart):
         "settings": {"MAX_VALUE_BYTES": 2097152, "DNS_CACHE_TIME": "1m30s", "CLIENT_INSECURE": False, "LOG_LEVEL": "off"},
     }
     objects = chart.render(values, podAnnotations={"mine": "stays"}, imagePullSecrets=[{"name": "pull"}])
-    deployment.write_text(original)
 
     settings = settings_of(objects)
     expected = {
@@ -433,34 +436,36 @@ def test_all_values(chart):
         "DNS_CACHE_TIME": "1m30s", "CLIENT_INSECURE": "false", "LOG_LEVEL": "off", "CLIENT_PORT": "off", "PEER_PORT": "9090",
         "LOG_CHANGES": "flags/,config/",
     }
-    chart.same("all values: the settings", {name: settings[name] for name in expected}, expected)
-    chart.same("all values: the program takes them, and there are no others", bool(needed_memory(objects)), settings.keys() >= OWN_SETTINGS)
+    assert {name: settings[name] for name in expected} == expected
+    assert needed_memory(objects), "the program accepts them"
+    assert settings.keys() >= OWN_SETTINGS
 
     pod, container = pod_of(objects), sidecar_of(objects)
-    chart.same("all values: the startup probe outlasts the DNS cache", container["startupProbe"]["failureThreshold"], 120)
+    assert container["startupProbe"]["failureThreshold"] == 120, "the startup probe outlasts the DNS cache"
     mounts = {it["name"]: it["mountPath"] for it in container["volumeMounts"]}
-    chart.same("all values: each mount has its volume", mounts.keys(), {it["name"] for it in pod["spec"]["volumes"]})
+    assert mounts.keys() == {it["name"] for it in pod["spec"]["volumes"]}, "each mount has its volume"
     folders = {os.path.dirname(path) for name, path in settings.items() if name.endswith(("_FILE", "_SOCKET"))}
-    chart.same("all values: each file is on one", set(mounts.values()) - folders, {"/defaults/flags", "/defaults/a/b"})
+    assert set(mounts.values()) - folders == {"/defaults/flags", "/defaults/a/b"}, "each file is on a volume"
 
     annotations = pod["metadata"]["annotations"]
-    chart.same("all values: the mesh", [annotations["mine"], annotations["config.linkerd.io/skip-outbound-ports"]], ["stays", "9090,7001,5432"])
+    assert [annotations["mine"], annotations["config.linkerd.io/skip-outbound-ports"]] == ["stays", "9090,7001,5432"]
 
-    ranges = [(it["port"], it.get("endPort", it["port"])) for it in objects["NetworkPolicy"]["spec"]["ingress"][1]["ports"] if it["protocol"] == "TCP"]
+    opened = objects["NetworkPolicy"]["spec"]["ingress"][1]["ports"]
+    ranges = [(it["port"], it.get("endPort", it["port"])) for it in opened if it["protocol"] == "TCP"]
     closed = [port for port in range(1, 65536) if not any(first <= port <= last for first, last in ranges)]
-    chart.same("all values: only the peer port is closed", (closed, (7000, 7000) in ranges), ([9090], True))
+    assert (closed, (7000, 7000) in ranges) == ([9090], True), "only the peer port is closed"
 
-    chart.same("all values: the kinds", {"PodMonitor", "PodDisruptionBudget", "PersistentVolumeClaim"} & objects.keys(), {"PodMonitor"})
-    chart.same("all values: the monitor", objects["PodMonitor"]["metadata"]["labels"], {"gossip-sidecar/group": "shop", "release": "prometheus"})
+    assert {"PodMonitor", "PodDisruptionBudget", "PersistentVolumeClaim"} & objects.keys() == {"PodMonitor"}
+    assert objects["PodMonitor"]["metadata"]["labels"] == {"gossip-sidecar/group": "shop", "release": "prometheus"}
     test = objects["Pod"]["spec"]
-    chart.same("all values: the test", [test["imagePullSecrets"], test["tolerations"]], [[{"name": "pull"}], [{"operator": "Exists"}]])
+    assert [test["imagePullSecrets"], test["tolerations"]] == [[{"name": "pull"}], [{"operator": "Exists"}]]
 
 
 def test_names(chart):
     releases = ["eu", "eu.1", "eu-1", "1", "x" * 52 + "a", "x" * 52 + "b"]
     names = [chart.objects({}, release=it)["Service"]["metadata"]["name"] for it in releases]
-    chart.same("each release has a group of its own", (names[0], len(set(names))), ("eu-my-shop-gossip", len(releases)))
-    chart.same("their names fit a Service", [it for it in names if not re.fullmatch("[a-z][-a-z0-9]{0,62}", it)], [])
+    assert (names[0], len(set(names))) == ("eu-my-shop-gossip", len(releases)), "each release has a group of its own"
+    assert [it for it in names if not re.fullmatch("[a-z][-a-z0-9]{0,62}", it)] == [], "their names fit a Service"
 
 
 def test_namespaces(chart):
@@ -470,19 +475,19 @@ def test_namespaces(chart):
         objects = chart.render(everything | values, **other_values)
         return [it["metadata"].get("namespace") for kind, it in objects.items() if kind not in ["Deployment", "ServiceAccount"]]
 
-    chart.same("the objects name no namespace", namespaces({}), [None] * 7)
-    chart.same("they follow the chart's namespaceOverride", namespaces({}, namespaceOverride="123"), ["123"] * 7)
-    chart.same("ours takes precedence", namespaces(advice("namespaceOverride"), namespaceOverride="other"), ["shop"] * 7)
-    chart.same("the output of `helm template` can name one", namespaces(advice("helmCharts")), ["prod"] * 7)
+    assert namespaces({}) == [None] * 7, "the objects name no namespace"
+    assert namespaces({}, namespaceOverride="123") == ["123"] * 7, "they follow the chart's namespaceOverride"
+    assert namespaces(advice("namespaceOverride"), namespaceOverride="other") == ["shop"] * 7, "ours takes precedence"
+    assert namespaces(advice("helmCharts")) == ["prod"] * 7, "the output of `helm template` can name one"
 
 
 def test_advice(chart):
     probes = {it for it in sidecar_of(chart.render(advice("Istio"))) if it.endswith("Probe")}
-    chart.same("the liveness probe can be left out", probes, {"startupProbe", "readinessProbe"})
+    assert probes == {"startupProbe", "readinessProbe"}, "the liveness probe can be left out"
 
     claim = chart.render({"snapshots": {"enabled": True, "claim": {"create": True}}})["PersistentVolumeClaim"]
-    chart.same("Argo CD does not prune the claim", claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"], "Prune=false")
-    chart.same("nor does Flux", claim["metadata"]["annotations"]["kustomize.toolkit.fluxcd.io/prune"], "disabled")
+    assert claim["metadata"]["annotations"]["argocd.argoproj.io/sync-options"] == "Prune=false", "Argo CD does not prune the claim"
+    assert claim["metadata"]["annotations"]["kustomize.toolkit.fluxcd.io/prune"] == "disabled", "nor does Flux"
 
 
 def test_security_context(chart):
@@ -492,15 +497,15 @@ def test_security_context(chart):
     usual = sidecar_of(chart.render({}))["securityContext"]
     without_ids = {name: value for name, value in usual.items() if name not in ["runAsUser", "runAsGroup"]}
     values = advice("OpenShift") | {"mirror": [{"prefix": ""}]}
-    chart.same("the ids can be left out of all containers", contexts(chart.render(values)), [without_ids] * 4)
+    assert contexts(chart.render(values)) == [without_ids] * 4, "the ids can be left out of all containers"
 
     # Helm treats an empty value differently in each of these places.
     own = chart.another("my-shop", (chart.folder / "templates/gossip.yaml").read_text(), values={"gossip-sidecar": values})
     for place, other in [("the chart's own values", own), ("those of a subchart", chart.another("all", "", [own.folder]))]:
-        chart.same(f"also in {place}", other.render({})["Pod"]["spec"]["containers"][0]["securityContext"], without_ids)
+        assert other.render({})["Pod"]["spec"]["containers"][0]["securityContext"] == without_ids, f"also in {place}"
 
     changed = {"runAsUser": 1000, "readOnlyRootFilesystem": False}
-    chart.same("fields can be changed", contexts(chart.render({"securityContext": changed})), [usual | changed] * 2)
+    assert contexts(chart.render({"securityContext": changed})) == [usual | changed] * 2, "fields can be changed"
 
 
 def test_security_context_of_test_pod(chart):
@@ -508,14 +513,14 @@ def test_security_context_of_test_pod(chart):
         return chart.render(values)["Pod"]["spec"]["securityContext"]
 
     without_ids = {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}}
-    chart.same("the test's pod has a context of its own", context({}), without_ids | {"runAsUser": 65532, "runAsGroup": 65532})
-    chart.same("it leaves the ids to OpenShift", context(advice("OpenShift")), without_ids)
+    assert context({}) == without_ids | {"runAsUser": 65532, "runAsGroup": 65532}, "the test's pod has a context of its own"
+    assert context(advice("OpenShift")) == without_ids, "it leaves the ids to OpenShift"
 
     as_root = {"runAsNonRoot": False, "runAsUser": 0, "runAsGroup": 0}
-    chart.same("it follows the containers'", context({"securityContext": as_root}), without_ids | as_root)
+    assert context({"securityContext": as_root}) == without_ids | as_root, "it follows the containers'"
 
     own = {"fsGroup": 1000}
-    chart.same("the user's own stays as it is", context({"helmTest": {"podSpec": {"securityContext": own}}}), own)
+    assert context({"helmTest": {"podSpec": {"securityContext": own}}}) == own, "the user's own stays as it is"
 
 
 def test_empty_values(chart):
@@ -528,18 +533,18 @@ def test_empty_values(chart):
     plain = chart.another("my-shop", template)
     expected = plain.text({"monitoring": {"podMonitor": True}, "mesh": {"enabled": True}})
 
-    chart.same("empty keys change nothing", plain.text(empty), expected)
-    chart.same("nor in the chart's own values", chart.another("my-shop", template, values={"gossip-sidecar": empty}).text({}), expected)
+    assert plain.text(empty) == expected, "empty keys change nothing"
+    assert chart.another("my-shop", template, values={"gossip-sidecar": empty}).text({}) == expected, "nor in the chart's own values"
 
 
 def test_switch(chart):
     off = advice("no sidecar")
-    chart.same("turned off, nothing is left", "gossip-" in chart.text(off | {"mesh": {"enabled": True}}), False)
+    assert "gossip-" not in chart.text(off | {"mesh": {"enabled": True}}), "turned off, nothing is left"
 
     [condition] = re.findall(r"`condition: (.*?)`", TEXT)
     [guard] = re.findall(r"`({{- if .*?)`", TEXT)
     optional = chart.another("my-shop", guard + '{{ include "gossip-sidecar.objects" . }}{{ end }}', condition=condition)
-    chart.same("it can be a condition", ["Service" in optional.render(it) for it in [{}, {"enabled": True}, off]], [True, True, False])
+    assert ["Service" in optional.render(it) for it in [{}, {"enabled": True}, off]] == [True, True, False], "it can be a condition"
 
 
 def deployment_of(diff, side):
@@ -560,60 +565,69 @@ def test_shapes(chart):
         for extra in [[], [{"name": "extra", "emptyDir": {}}]]:
             before, after = (pod_of(it.objects({}, extraVolumes=extra))["spec"] or {} for it in charts)
             expected = [[it["name"] for it in ours[key] + before.get(key, [])] for key in keys]
-            chart.same(f"shape {number} with {len(extra)} extra volumes", [[it["name"] for it in after[key]] for key in keys], expected)
+            assert [[it["name"] for it in after[key]] for key in keys] == expected, f"shape {number} with {extra}"
 
 
 def test_mirrors(chart):
     objects = chart.render({"mirror": [{"prefix": "-$(HOME)/"}, {"prefix": "tls/", "name": "tls", "memory": "64Mi", "settle": "1s"}]})
     containers = containers_of(objects)
     names = ["gossip-sidecar", "gossip-mirror-once", "gossip-mirror", "gossip-mirror-tls-once", "gossip-mirror-tls"]
-    chart.same("the mirrors follow the sidecar", list(containers), names)
-    chart.same("a prefix stays text", containers["gossip-mirror"]["args"], ["mirror", "--", "-$$(HOME)/", "/mirror"])
+    assert list(containers) == names, "the mirrors follow the sidecar"
+    assert containers["gossip-mirror"]["args"] == ["mirror", "--", "-$$(HOME)/", "/mirror"], "a prefix stays text"
 
     second = containers["gossip-mirror-tls"]
-    found = second["args"][1], second["resources"]["limits"], second["volumeMounts"][0]["name"], pod_of(objects)["spec"]["volumes"][-1]["name"]
-    chart.same("a second mirror has its own values and volume", found, ("--settle=1s", {"memory": "64Mi"}, *["gossip-mirror-tls"] * 2))
+    assert second["args"][1] == "--settle=1s"
+    assert second["resources"]["limits"] == {"memory": "64Mi"}
+    assert second["volumeMounts"][0]["name"] == pod_of(objects)["spec"]["volumes"][-1]["name"] == "gossip-mirror-tls"
 
+
+def test_a_mirror_reaches_the_sidecar(chart):
     def access(values):
         mirror = containers_of(chart.render(values | {"mirror": [{"prefix": "a/"}]}))["gossip-mirror"]
         return {it["name"]: it.get("value") for it in mirror["env"]}, [it["mountPath"] for it in mirror["volumeMounts"][1:]]
 
     exposed = {"ports": {"client": 7000}, "token": {"existingSecret": "writers"}, "settings": {"CLIENT_BIND": "$(MY_POD_IP)"}}
     settings = {"MY_POD_IP": None, "CLIENT_BIND": "$(MY_POD_IP)", "CLIENT_PORT": "7000", "API_TOKEN_FILE": "/etc/gossip-token/tokens"}
-    chart.same("a mirror gets address, port and token", access(exposed), (settings, ["/etc/gossip-token"]))
-    chart.same("and the log's format", access({"settings": {"GOSSIP_LOG_FORMAT": "json"}})[0].get("GOSSIP_LOG_FORMAT"), "json")
+    assert access(exposed) == (settings, ["/etc/gossip-token"]), "a mirror gets address, port and token"
+    assert access({"settings": {"GOSSIP_LOG_FORMAT": "json"}})[0].get("GOSSIP_LOG_FORMAT") == "json", "it gets the log's format"
 
     settings = {"CLIENT_PORT": "off", "CLIENT_SOCKET": "/run/gossip/http.sock", "API_READ_TOKEN_FILE": "/etc/gossip-read-token/tokens"}
     found = access(advice("tokens") | {"socket": {"enabled": True}})
-    chart.same("or the socket, and only the token that reads", found, (settings, ["/etc/gossip-read-token", "/run/gossip"]))
+    assert found == (settings, ["/etc/gossip-read-token", "/run/gossip"]), "or the socket, and only the token that reads"
+
+
+RELOADING = {"prefix": "a/", "plainFiles": True, "fileMode": "0640", "reload": {"url": "http://localhost:9090/-/reload?a=$(B),c"}}
 
 
 def test_mirror_options(chart):
-    entry = {"prefix": "a/", "plainFiles": True, "fileMode": "0640", "reload": {"url": "http://localhost:9090/-/reload?a=$(B),c"}}
-    _, once, mirror = containers_of(chart.render({"mirror": [entry]})).values()
+    _, once, mirror = containers_of(chart.render({"mirror": [RELOADING]})).values()
     layout = ["--plain-files", "--file-mode=0640"]
-    chart.same("both containers have the layout", once["args"][2:-3], layout)
-    chart.same("and the second reloads", mirror["args"][1:-3], [*layout, "--reload-url=http://localhost:9090/-/reload?a=$$(B),c"])
+    assert once["args"][2:-3] == layout, "both containers have the layout"
+    assert mirror["args"][1:-3] == [*layout, "--reload-url=http://localhost:9090/-/reload?a=$$(B),c"], "the second reloads"
 
-    for size, memory in [("1KiB", "32Mi"), (8_000_000, "74Mi"), ("16MiB", "122Mi")]:
-        objects = chart.render({"mirror": [{"prefix": "a/"}], "memory": "256Mi", "settings": {"MAX_VALUE_BYTES": size}})
-        limits = [it["resources"]["limits"]["memory"] for it in containers_of(objects).values()]
-        chart.same(f"the mirror fits a value of {size}", limits[1:], [memory] * 2)
 
+@pytest.mark.parametrize(("size", "memory"), [("1KiB", "32Mi"), (8_000_000, "74Mi"), ("16MiB", "122Mi")])
+def test_the_mirror_fits_the_largest_value(chart, size, memory):
+    objects = chart.render({"mirror": [{"prefix": "a/"}], "memory": "256Mi", "settings": {"MAX_VALUE_BYTES": size}})
+    limits = [it["resources"]["limits"]["memory"] for it in containers_of(objects).values()]
+    assert limits[1:] == [memory] * 2
+
+
+def test_a_mirror_that_signals(chart):
     [line] = re.findall(r"`(shareProcessNamespace: .*?)`", TEXT)
     template = deployment_of(SHAPES[0], "+").replace("initContainers:", f"{line}\n      initContainers:")
     sharing = chart.another("my-shop", template)
     signalling = values_on_page("process: nginx")["gossip-sidecar"]
     as_root = {"mirror": [signalling["mirror"][0] | {"runAsUser": 0}]}
-    plain, as_user, as_root = (pod_of(sharing.objects(it))["spec"] for it in [{"mirror": [entry]}, signalling, as_root])
-    chart.same("the pod shares its processes only for a signal", [it["shareProcessNamespace"] for it in [plain, as_user]], [False, True])
-    chart.same("the mirror sends it", as_user["initContainers"][2]["args"][1:3], ["--reload-process=nginx", "--reload-signal=HUP"])
+    plain, as_user, as_root = (pod_of(sharing.objects(it))["spec"] for it in [{"mirror": [RELOADING]}, signalling, as_root])
+    assert [it["shareProcessNamespace"] for it in [plain, as_user]] == [False, True], "the pod shares its processes only for a signal"
+    assert as_user["initContainers"][2]["args"][1:3] == ["--reload-process=nginx", "--reload-signal=HUP"], "the mirror sends it"
 
     def users(pod):
         return [(it["securityContext"]["runAsUser"], it["securityContext"]["runAsNonRoot"]) for it in pod["initContainers"]]
 
-    chart.same("as the user of the process", users(as_user), [(65532, True), (101, True), (101, True)])
-    chart.same("who may be root", users(as_root), [(65532, True), (0, False), (0, False)])
+    assert users(as_user) == [(65532, True), (101, True), (101, True)], "as the user of the process"
+    assert users(as_root) == [(65532, True), (0, False), (0, False)], "who may be root"
 
 
 def test_shared_maps(chart):
@@ -626,11 +640,11 @@ def test_shared_maps(chart):
 
     owner, joiner = release("first", ownsGroup=True), release("second")
     pods = [it["spec"]["template"] for it in owner + joiner if it["kind"] == "Deployment"]
-    chart.same("two Deployments in each of two releases get the same sidecar", pods, pods[:1] * 4)
+    assert pods == pods[:1] * 4, "two Deployments in each of two releases get the same sidecar"
 
     selectors = [it["spec"]["selector"] for it in owner if it["kind"] == "Service"]
-    chart.same("the first release's Services select them all", selectors, [pods[0]["metadata"]["labels"]] * 2)
-    chart.same("the second release claims none of the group's objects", {it["kind"] for it in joiner}, {"Deployment"})
+    assert selectors == [pods[0]["metadata"]["labels"]] * 2, "the first release's Services select them all"
+    assert {it["kind"] for it in joiner} == {"Deployment"}, "the second release claims none of the group's objects"
 
 
 def test_groups_under_umbrella(chart):
@@ -640,8 +654,8 @@ def test_groups_under_umbrella(chart):
     def groups(**values):
         return set(re.findall(r'gossip-sidecar/group: "(.*)"', umbrella.text({}, release="shop-and-cart", **values)))
 
-    chart.same("subcharts that the release is named after keep their one group", groups(), {"shop-and-cart"})
-    chart.same("`group` parts them", groups(**{it: {"gossip-sidecar": {"group": it}} for it in ["shop", "cart"]}), {"shop", "cart"})
+    assert groups() == {"shop-and-cart"}, "subcharts that the release is named after keep their one group"
+    assert groups(**{it: {"gossip-sidecar": {"group": it}} for it in ["shop", "cart"]}) == {"shop", "cart"}, "`group` parts them"
 
 
 def test_foreign_subchart(chart):
@@ -649,7 +663,8 @@ def test_foreign_subchart(chart):
     umbrella = chart.another("all", '{{ include "gossip-sidecar.objects" . }}', [web.folder, ROOT / "deploy/helm"])
 
     said = umbrella.refusal({}, web={"extraInitContainers": '{{ include "gossip-sidecar.container" . }}'})
-    chart.same("an include in a subchart's values is told what it needs", ["the chart web needs" in said, "post-renderer" in said], [True, True])
+    assert "the chart web needs" in said, "an include in a subchart's values is told what it needs"
+    assert "post-renderer" in said
 
     def corrections(values, copies):
         printed = umbrella.refusal(values, web=copies).partition("earlier copy:\n\n")[2].partition("\n\nUse --debug")[0]
@@ -667,34 +682,34 @@ def test_foreign_subchart(chart):
     expected["metadata"]["labels"] = {"gossip-sidecar/group": "web", "mine": "stays"}
     expected["spec"]["initContainers"].append({"name": "mine"})
     del expected["spec"]["affinity"]
-    chart.same("with the printed values it has what the includes give", pod_of(umbrella.objects(values, web=copies)), expected)
+    assert pod_of(umbrella.objects(values, web=copies)) == expected, "with the printed values it has what the includes give"
 
-    chart.same("an old copy is refused", list(corrections(values | {"memory": "64Mi"}, copies)), ["extraInitContainers"])
-    chart.same("so is one that is left over", corrections(values | {"enabled": False}, copies), {"extraInitContainers": [], "extraVolumes": []})
+    assert list(corrections(values | {"memory": "64Mi"}, copies)) == ["extraInitContainers"], "an old copy is refused"
+
+    # So is one that is left over.
+    assert corrections(values | {"enabled": False}, copies) == {"extraInitContainers": [], "extraVolumes": []}
 
 
-def test_mistakes(chart):
-    for values, words in MISTAKES:
-        chart.same(f"{json.dumps(values)} is refused with {words!r}", words in chart.refusal(values), True)
-    chart.same("values under another name are refused", "gossipSidecar" in chart.refusal({}, gossipSidecar={"memory": "1Gi"}), True)
+@pytest.mark.parametrize(("values", "words"), MISTAKES, ids=[json.dumps(values) for values, _ in MISTAKES])
+def test_a_mistake_is_refused(chart, values, words):
+    assert words in chart.refusal(values)
+
+
+def test_another_name_for_the_values_is_refused(chart):
+    assert "gossipSidecar" in chart.refusal({}, gossipSidecar={"memory": "1Gi"})
 
     aliased = chart.another("my-shop", deployment_of(SHAPES[0], "+"), alias="map")
-    chart.same("so is an alias", "without an alias" in aliased.refusal({}), True)
+    assert "without an alias" in aliased.refusal({})
 
 
-def check_files():
+def test_the_page_agrees_with_the_patch():
     added = re.findall(r"^\+(?!\+\+ )(.*)", PATCH.read_text(), re.MULTILINE)
     [dependency] = [line for line in added if "file://" in line]
-    same("the page has the same path to the library chart", dependency in TEXT, True)
-    same("and overrides no default", list(values_on_page("a published chart")["gossip-sidecar"]), ["image"])
+    assert dependency in TEXT, "the page has the same path to the library chart"
+    assert list(values_on_page("a published chart")["gossip-sidecar"]) == ["image"], "it overrides no default"
 
+
+def test_the_schema_knows_every_other_setting():
     schema = json.loads((ROOT / "deploy/helm/values.schema.json").read_text())
     documented = set(all_settings(BINARY))
-    same("the schema knows every other setting", set(schema["properties"]["settings"]["properties"]), documented - OWN_SETTINGS)
-
-
-with suite("chart"), tempfile.TemporaryDirectory() as top:
-    check_files()
-
-    for helm in ["helm", "helm3"]:
-        run_tests(tests_in(globals()), Chart.example(helm, Path(top)))
+    assert set(schema["properties"]["settings"]["properties"]) == documented - OWN_SETTINGS

@@ -1,8 +1,4 @@
-"""The library chart refuses the rollouts that check-rollouts refuses. It renders the user's file again for that, which must do no harm.
-
-Usage: tests/deploy/rollouts.py    Needs PyYAML, kubectl, and `.ci/install helm helm3`.
-The last line is the verdict: "chart's rollouts: N passed, N failed".
-"""
+"""The library chart refuses the rollouts that check-rollouts refuses. It renders the user's file again for that, which must do no harm."""
 
 import json
 import re
@@ -11,6 +7,7 @@ import tempfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import pytest
 import yaml
 from harness import ROOT
 from harness.commands import output_of
@@ -23,7 +20,6 @@ from harness.manifests import (
     try_to_template,
     write_chart,
 )
-from harness.report import check, run_tests, same, suite, tests_in
 
 HELMS = ["helm", "helm3"]
 LIBRARY = ROOT / "deploy/helm"
@@ -211,13 +207,46 @@ SHAPES = {
 SUBCHARTS = {f"shape-{number}-{Path(name).stem}": (text, name) for number, text in enumerate(SHAPES) for name in SHAPES[text].renders_as}
 
 
-def chart_of(files, values=None, library=LIBRARY, name="my-shop"):
-    """The folder of a chart with these templates, which also depends on the library chart `common`."""
-    folder = Path(tempfile.mkdtemp(dir=TOP)) / name
-    write_chart(folder, "", [library, TOP / "common"], VALUES | (values or {}))
-    for file, text in files.items():
-        (folder / "templates" / file).write_text(text, newline="")
-    return folder
+class Charts:
+    """Writes charts, each into a new folder, and returns that folder."""
+
+    def __init__(self, top):
+        self.top = top
+
+        self.common = top / "common"
+        (self.common / "templates").mkdir(parents=True)
+        (self.common / "Chart.yaml").write_text("{apiVersion: v2, type: library, name: common, version: 1.0.0}")
+        (self.common / "values.yaml").write_text("{port: 0}")
+        (self.common / "templates/_deployment.tpl").write_text(define("common.deployment", workload()))
+
+    def of(self, files, values=None, library=LIBRARY, name="my-shop"):
+        """A chart with these templates, which also depends on the library chart `common`."""
+        folder = Path(tempfile.mkdtemp(dir=self.top)) / name
+        write_chart(folder, "", [library, self.common], VALUES | (values or {}))
+        for file, text in files.items():
+            (folder / "templates" / file).write_text(text, newline="")
+        return folder
+
+    def of_file(self, template, values=None):
+        return self.of({"web.yaml": template}, values)
+
+    def umbrella_of(self, subcharts):
+        folder = Path(tempfile.mkdtemp(dir=self.top)) / "all"
+        write_chart(folder, "", subcharts)
+        return folder
+
+    def umbrella_of_shapes(self, library):
+        """One chart has them all, since it takes Helm longer to start than to render."""
+        subcharts = []
+        for subchart, (text, name) in SUBCHARTS.items():
+            files = {name: SHAPES[text].template, "gossip.yaml": OBJECTS} | SHAPES[text].files
+            subcharts.append(self.of(files, library=library, name=subchart))
+        return self.umbrella_of(subcharts)
+
+
+@pytest.fixture
+def charts(tmp_path):
+    return Charts(tmp_path)
 
 
 def verdict(done):
@@ -226,22 +255,18 @@ def verdict(done):
     return "refused" if REFUSAL in done.stderr else done.stderr
 
 
-def check_verdict(text, chart, expected, values=None):
-    found = [verdict(try_to_template(helm, chart, "my-shop", values or {})) for helm in HELMS]
-    same(f"{text}: {expected}", found, [expected] * len(HELMS))
+def assert_verdict(chart, expected, values=None):
+    for helm in HELMS:
+        assert verdict(try_to_template(helm, chart, "my-shop", values or {})) == expected, helm
 
 
-def check_file(text, template, expected, values=None):
-    check_verdict(text, chart_of({"web.yaml": template}, values), expected)
-
-
-def test_the_chart_and_kustomize_agree():
+def test_the_chart_and_kustomize_agree(charts):
     cases = [(*it, {}, "refused") for it in LOSING] + [(*it, {}, "renders") for it in KEEPING]
     cases += [("Deployment", RECREATE, UNCHECKED, "renders"), ("Deployment", RECREATE, MEMBER, "renders")]
 
     # Each case is a group of its own, and the chart's message has a line for each group that it refuses.
     texts = [in_group(f"case-{number}", workload(*case[:2], f"case-{number}", case[2])) for number, case in enumerate(cases)]
-    chart = chart_of({"web.yaml": documents(*texts)})
+    chart = charts.of({"web.yaml": documents(*texts)})
     messages = [try_to_template(helm, chart, "my-shop", {}).stderr for helm in HELMS]
 
     for number, (kind, spec, labels, expected) in enumerate(cases):
@@ -251,144 +276,132 @@ def test_the_chart_and_kustomize_agree():
         built = try_to_kustomize(layer([document], transformers=["../deploy/check-rollouts"]))
 
         found = [verdict(built), *("refused" if f"The {kind} my-shop-case-{number} has" in it else "renders" for it in messages)]
-        same(f"a {kind} with {spec | labels}: {expected}", found, [expected] * 3)
+        assert found == [expected] * 3, f"a {kind} with {spec | labels}: {expected}"
 
 
-def test_each_cure_of_the_message_works():
-    chart = chart_of({"deployment.yaml": workload(spec=RECREATE), "gossip.yaml": OBJECTS})
+@pytest.mark.parametrize("helm", HELMS)
+def test_each_cure_of_the_message_works(charts, helm):
+    chart = charts.of({"deployment.yaml": workload(spec=RECREATE), "gossip.yaml": OBJECTS})
 
-    for helm in HELMS:
-        said = try_to_template(helm, chart, "my-shop", {}).stderr
-        check("The Deployment my-shop-web has the strategy Recreate" in said, f"{helm} names the workload and the cause", said)
+    said = try_to_template(helm, chart, "my-shop", {}).stderr
+    assert "The Deployment my-shop-web has the strategy Recreate" in said
 
-        snapshots = yaml.safe_load(re.search(r"gossip-sidecar\.snapshots to (\{.*?\}\})", said)[1])
-        snapshots["claim"] |= yaml.safe_load(re.search(r"add (accessMode: \w+)", said)[1])
-        rendered = objects_in(output_of(try_to_template(helm, chart, "my-shop", {"gossip-sidecar": {"snapshots": snapshots}})))
-        web, claim = (next(it for it in rendered if it["kind"] == kind) for kind in ["Deployment", "PersistentVolumeClaim"])
-        found = pod_of(web)["spec"]["volumes"][-1]["persistentVolumeClaim"]["claimName"], claim["spec"]["accessModes"]
-        same("its values give the pods a claim that they can share", found, (claim["metadata"]["name"], ["ReadWriteMany"]))
+    snapshots = yaml.safe_load(re.search(r"gossip-sidecar\.snapshots to (\{.*?\}\})", said)[1])
+    snapshots["claim"] |= yaml.safe_load(re.search(r"add (accessMode: \w+)", said)[1])
+    rendered = objects_in(output_of(try_to_template(helm, chart, "my-shop", {"gossip-sidecar": {"snapshots": snapshots}})))
+    web, claim = (next(it for it in rendered if it["kind"] == kind) for kind in ["Deployment", "PersistentVolumeClaim"])
+    found = pod_of(web)["spec"]["volumes"][-1]["persistentVolumeClaim"]["claimName"], claim["spec"]["accessModes"]
+    assert found == (claim["metadata"]["name"], ["ReadWriteMany"]), "its values give the pods a claim that they can share"
 
-        same("its label is the one that passes", yaml.safe_load(re.search(r"add (\S+ \w+) to the labels", said)[1]), UNCHECKED)
-
-
-def test_only_a_claim_keeps_the_map():
-    recreating = workload(spec=RECREATE)
-    check_file("an emptyDir", recreating, "refused", {"gossip-sidecar": {"snapshots": {"enabled": True}}})
-    check_file("an existing claim", recreating, "renders", {"gossip-sidecar": {"snapshots": {"enabled": True, "claim": {"existing": "a"}}}})
-    check_file("no sidecar", recreating, "renders", {"gossip-sidecar": {"enabled": False}})
-
-    for name, expected in [("gossip-snapshot", "renders"), ("data", "refused")]:
-        own = f"        - {{name: {name}, persistentVolumeClaim: {{claimName: mine}}}}\n"
-        check_file(f"the user's own claim as the volume {name}", recreating + own, expected)
+    assert yaml.safe_load(re.search(r"add (\S+ \w+) to the labels", said)[1]) == UNCHECKED, "its label is the one that passes"
 
 
-def test_another_workload_of_the_group_keeps_the_map():
-    worker = workload(spec=RECREATE, name="worker")
-    check_file("a rolling workload later in the file", documents(worker, workload()), "renders")
-    check_verdict("one in an earlier file", chart_of({"web.yaml": workload(), "beat.yaml": worker}), "renders")
-
-    check_file("one without replicas", documents(worker, workload(spec={"replicas": 0})), "refused")
-    check_file("a Job", documents(worker, workload("Job", {})), "refused")
-    check_file("a member, as with kustomize", documents(worker, workload(labels=MEMBER)), "refused")
-    check_file("one of another group", documents(in_group("first", worker), in_group("second", workload())), "refused")
+RECREATING = workload(spec=RECREATE)
+WORKER = workload(spec=RECREATE, name="worker")
+SCALED = workload("StatefulSet", {})
+KEDA = "apiVersion: keda.sh/v1alpha1\nkind: ScaledObject\nmetadata: {name: web}\nspec: {minReplicaCount: 10}\n"
 
 
-def test_an_autoscaler_may_keep_several_pods():
-    scaled = workload("StatefulSet", {})
-    check_file("a minimum of two in the values", scaled, "renders", {"autoscaling": {"enabled": True, "minReplicas": 2}})
-    check_file("a minimum of one", scaled, "refused", {"autoscaling": {"enabled": True, "minReplicas": 1, "maxReplicas": 9}})
-    check_file("a minimum beside `replicas: 1`", workload("StatefulSet", {"replicas": 1}), "refused", {"autoscaling": {"minReplicas": 2}})
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        pytest.param({"snapshots": {"enabled": True}}, "refused", id="an emptyDir"),
+        pytest.param({"snapshots": {"enabled": True, "claim": {"existing": "a"}}}, "renders", id="an existing claim"),
+        pytest.param({"enabled": False}, "renders", id="no sidecar"),
+    ],
+)
+def test_only_a_claim_keeps_the_map(charts, values, expected):
+    assert_verdict(charts.of_file(RECREATING, {"gossip-sidecar": values}), expected)
 
-    keda = "apiVersion: keda.sh/v1alpha1\nkind: ScaledObject\nmetadata: {name: web}\nspec: {minReplicaCount: 10}\n"
-    check_file("a minimum in the same file", documents(scaled, keda), "renders")
+
+@pytest.mark.parametrize(("volume", "expected"), [("gossip-snapshot", "renders"), ("data", "refused")])
+def test_the_users_own_claim_counts_only_as_the_volume_for_snapshots(charts, volume, expected):
+    own = f"        - {{name: {volume}, persistentVolumeClaim: {{claimName: mine}}}}\n"
+    assert_verdict(charts.of_file(RECREATING + own), expected)
 
 
-def test_each_shape_renders_as_without_the_check():
-    checked, unchecked = umbrella_of_shapes(LIBRARY), umbrella_of_shapes(library_without_the_check())
+@pytest.mark.parametrize(
+    ("files", "expected"),
+    [
+        pytest.param({"web.yaml": documents(WORKER, workload())}, "renders", id="a rolling workload later in the file"),
+        pytest.param({"web.yaml": workload(), "beat.yaml": WORKER}, "renders", id="one in an earlier file"),
+        pytest.param({"web.yaml": documents(WORKER, workload(spec={"replicas": 0}))}, "refused", id="one without replicas"),
+        pytest.param({"web.yaml": documents(WORKER, workload("Job", {}))}, "refused", id="a Job"),
+        pytest.param({"web.yaml": documents(WORKER, workload(labels=MEMBER))}, "refused", id="a member, as with kustomize"),
+        pytest.param({"web.yaml": documents(in_group("first", WORKER), in_group("second", workload()))}, "refused", id="another group"),
+    ],
+)
+def test_another_workload_of_the_group_keeps_the_map(charts, files, expected):
+    assert_verdict(charts.of(files), expected)
+
+
+@pytest.mark.parametrize(
+    ("template", "values", "expected"),
+    [
+        pytest.param(SCALED, {"autoscaling": {"enabled": True, "minReplicas": 2}}, "renders", id="a minimum of two in the values"),
+        pytest.param(SCALED, {"autoscaling": {"enabled": True, "minReplicas": 1, "maxReplicas": 9}}, "refused", id="a minimum of one"),
+        pytest.param(workload("StatefulSet", {"replicas": 1}), {"autoscaling": {"minReplicas": 2}}, "refused", id="beside one replica"),
+        pytest.param(documents(SCALED, KEDA), None, "renders", id="a minimum in the same file"),
+    ],
+)
+def test_an_autoscaler_may_keep_several_pods(charts, template, values, expected):
+    assert_verdict(charts.of_file(template, values), expected)
+
+
+def test_each_shape_renders_as_without_the_check(charts):
+    without = shutil.copytree(LIBRARY, charts.top / "unchecked")
+    (without / "templates/_rollouts.tpl").write_text(define("gossip-sidecar.checkRollouts", "") + define("gossip-sidecar.keepContext", ""))
+    checked, unchecked = charts.umbrella_of_shapes(LIBRARY), charts.umbrella_of_shapes(without)
 
     for helm in HELMS:
         found, expected = (output_of(try_to_template(helm, it, "my-shop", {})).split("\n# Source: ") for it in [checked, unchecked])
-        check(len(expected) > len(SUBCHARTS), f"{helm} renders the shapes", expected)
-        same("and the check changes none of them", [ours for ours, theirs in zip(found, expected, strict=True) if ours != theirs], [])
+        assert len(expected) > len(SUBCHARTS), f"{helm} renders the shapes"
+        assert [ours for ours, theirs in zip(found, expected, strict=True) if ours != theirs] == [], helm
 
 
-def test_each_shape_is_judged_if_it_can_be_read():
+def test_each_shape_is_judged_if_it_can_be_read(charts):
     """Helm's lint logs each `fail`, and goes on."""
-    umbrella = umbrella_of_shapes(LIBRARY)
+    umbrella = charts.umbrella_of_shapes(LIBRARY)
     (umbrella / "values.yaml").write_text(json.dumps({it: {"strategy": "Recreate"} for it in SUBCHARTS}))
     logs = [try_helm(helm, "lint", umbrella).stderr for helm in HELMS]
 
     for subchart, (text, name) in SUBCHARTS.items():
         expected = "refused" if name in SHAPES[text].is_read_as else "renders"
         found = ["refused" if re.search(rf"The Deployment {subchart}-\w+ has the strategy Recreate", it) else "renders" for it in logs]
-        same(f"{text} in {name}, with Recreate: {expected}", found, [expected] * len(HELMS))
+        assert found == [expected] * len(HELMS), f"{text} in {name}, with Recreate: {expected}"
 
 
-def test_a_change_that_is_made_twice_refuses_nothing():
+@pytest.mark.parametrize("name", ["deployment.yaml", "web.yaml"])
+def test_a_change_that_is_made_twice_refuses_nothing(charts, name):
     lowering = '{{- $_ := set .Values "replicas" (sub .Values.replicas 1) }}\n'
     template = lowering + workload("StatefulSet", {"replicas": 0}).replace("replicas: 0", "replicas: {{ .Values.replicas }}")
 
-    for name in ["deployment.yaml", "web.yaml"]:
-        check_verdict(f"three replicas less one in {name}", chart_of({name: template, "gossip.yaml": OBJECTS}), "renders", {"replicas": 3})
+    assert_verdict(charts.of({name: template, "gossip.yaml": OBJECTS}), "renders", {"replicas": 3})
 
 
-def test_the_pages_way_out_for_a_file_that_renders_only_once():
+def test_the_pages_way_out_for_a_file_that_renders_only_once(charts):
     [context] = re.findall(r'`include "gossip-sidecar.container" \((.*?)\)`', (ROOT / "docs/internals/CHART.md").read_text())
-    check_file("a converted value", after(['$_ := set .Values "hosts" (splitList "," .Values.hosts)'], context=context), "renders")
+    template = after(['$_ := set .Values "hosts" (splitList "," .Values.hosts)'], context=context)
+    assert_verdict(charts.of_file(template), "renders")
 
 
-def test_each_alias_of_a_subchart_is_judged_by_its_own_values():
-    umbrella = umbrella_of([chart_of({"deployment.yaml": workload(), "gossip.yaml": OBJECTS})])
+def test_each_alias_of_a_subchart_is_judged_by_its_own_values(charts):
+    umbrella = charts.umbrella_of([charts.of({"deployment.yaml": workload(), "gossip.yaml": OBJECTS})])
     about = json.loads((umbrella / "Chart.yaml").read_text())
     about["dependencies"] = [about["dependencies"][0] | {"alias": it} for it in ["eu", "us"]]
     (umbrella / "Chart.yaml").write_text(json.dumps(about))
 
-    check_verdict("two aliases", umbrella, "renders")
+    assert_verdict(umbrella, "renders")
     for alias in ["eu", "us"]:
-        check_verdict(f"Recreate under the alias {alias}", umbrella, "refused", {alias: {"strategy": "Recreate"}})
+        assert_verdict(umbrella, "refused", {alias: {"strategy": "Recreate"}})
 
 
-def test_a_file_is_rendered_only_once_more():
+@pytest.mark.parametrize(("context", "renderings"), [("$", 2), ('merge (dict "worker" $worker) $', 2), ("deepCopy $", 1)])
+def test_a_file_is_rendered_only_once_more(charts, context, renderings):
     """Helm's lint logs each `required` that lacks its value, and goes on."""
     workers = {f"worker-{number}": {} for number in range(20)}
     counted = '{{ required "the file is rendered" "" }}\n'
 
-    for context, renderings in [("$", 2), ('merge (dict "worker" $worker) $', 2), ("deepCopy $", 1)]:
-        chart = chart_of({"deployment.yaml": counted + for_each_worker(context=context), "gossip.yaml": OBJECTS}, {"workers": workers})
-        found = [try_helm(helm, "lint", chart).stderr.count("the file is rendered") for helm in HELMS]
-        same(f"twenty workloads that pass `{context}`", found, [renderings] * len(HELMS))
-
-
-def umbrella_of_shapes(library):
-    """One chart has them all, since it takes Helm longer to start than to render."""
-    charts = []
-    for subchart, (text, name) in SUBCHARTS.items():
-        files = {name: SHAPES[text].template, "gossip.yaml": OBJECTS} | SHAPES[text].files
-        charts.append(chart_of(files, library=library, name=subchart))
-    return umbrella_of(charts)
-
-
-def umbrella_of(subcharts):
-    folder = Path(tempfile.mkdtemp(dir=TOP)) / "all"
-    write_chart(folder, "", subcharts)
-    return folder
-
-
-def library_without_the_check():
-    folder = shutil.copytree(LIBRARY, TOP / "unchecked")
-    (folder / "templates/_rollouts.tpl").write_text(define("gossip-sidecar.checkRollouts", "") + define("gossip-sidecar.keepContext", ""))
-    return folder
-
-
-def write_common_chart():
-    folder = TOP / "common"
-    (folder / "templates").mkdir(parents=True)
-    (folder / "Chart.yaml").write_text("{apiVersion: v2, type: library, name: common, version: 1.0.0}")
-    (folder / "values.yaml").write_text("{port: 0}")
-    (folder / "templates/_deployment.tpl").write_text(define("common.deployment", workload()))
-
-
-with suite("chart's rollouts"), tempfile.TemporaryDirectory() as top:
-    TOP = Path(top)
-    write_common_chart()
-    run_tests(tests_in(globals()))
+    chart = charts.of({"deployment.yaml": counted + for_each_worker(context=context), "gossip.yaml": OBJECTS}, {"workers": workers})
+    found = [try_helm(helm, "lint", chart).stderr.count("the file is rendered") for helm in HELMS]
+    assert found == [renderings] * len(HELMS)
