@@ -1,15 +1,10 @@
-"""Runs `gossip-sidecar demo` as a reader of the manual does, and takes from its output what the reader would.
-
-`python3 -m harness.demo BINARY` prints the three addresses on one line and the demo's `export` line on the next, and runs until SIGTERM.
-"""
+"""Runs `gossip-sidecar demo` as a reader of the manual does, and takes from its output what the reader would."""
 
 import contextlib
 import os
 import re
-import signal
 import socket
 import subprocess
-import sys
 import threading
 from typing import NamedTuple
 
@@ -69,11 +64,3 @@ def read_until(process, pattern):
             watchdog.cancel()
             return text
     raise RuntimeError(f"the demo has not printed '{pattern}':\n{text}")
-
-
-if __name__ == "__main__":
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    with running_demo(sys.argv[1]) as demo:
-        print(*demo.addresses)
-        print(demo.export_line, flush=True)
-        threading.Event().wait()
