@@ -1,17 +1,17 @@
-"""Plays hours and days through the alert rules, and compares which alerts fire when.
+"""Plays hours and days through the alert rules, and compares which alerts fire when."""
 
-Usage: python3 tests/docs/timelines.py                        invented outages and losses
-       python3 tests/docs/timelines.py FOLDER fires|silent    the copies before-* and after-* of real pods' /metrics in the folder
-"""
-
-import json
 import re
-import subprocess
-import sys
-import tempfile
-from pathlib import Path
+import shutil
 
-RULES = Path(__file__).resolve().parents[2] / "deploy/monitoring/alerts.yaml"
+import pytest
+from harness.commands import attempt
+from harness.sidecar import new_ip
+from harness.wait import until
+
+from .prometheus import RULES, assert_promtool_passes
+
+pytestmark = pytest.mark.needs("promtool")
+
 HOUR = 60
 DAY = 24 * HOUR
 
@@ -120,26 +120,56 @@ def outages():
     yield case("a slow group beside a busy one", writes("shop", 0, 12) + writes("mail", 2400, 2400), (10, 1, "SlowPropagation"))
 
 
-def replay(folder, is_lost):
-    def pods(prefix, start):
-        paths = sorted(folder.glob(f"{prefix}-*"))
-        assert paths, f"no {prefix}-* in {folder}"
-        for path in paths:
-            gauges = dict(re.findall(r"^gossip_sidecar_(keys|started_empty) (\d+)$", path.read_text(), re.MULTILINE))
-            yield from process(path.name, start, start + HOUR, gauges["keys"], range(HOUR * int(gauges["started_empty"])))
-
-    return case("real pods", [*pods("before", 0), *pods("after", HOUR)], never(HOUR), lost_at(70) if is_lost else never(2 * HOUR))
+def play(timeline, evaluation_interval):
+    assert_promtool_passes({"rule_files": [str(RULES)], "evaluation_interval": evaluation_interval, "tests": [timeline]})
 
 
-def run(tests, evaluation_interval):
-    with tempfile.NamedTemporaryFile("w") as file:
-        json.dump({"rule_files": [str(RULES)], "evaluation_interval": evaluation_interval, "tests": list(tests)}, file)
-        file.flush()
-        subprocess.run(["promtool", "test", "rules", file.name], check=True)
+@pytest.mark.parametrize("timeline", list(losses()), ids=lambda it: it["name"])
+def test_the_alert_of_a_lost_map_begins_and_ends_in_time(timeline):
+    play(timeline, "5m")
 
 
-if sys.argv[1:]:
-    run([replay(Path(sys.argv[1]), sys.argv[2] == "fires")], "5m")
-else:
-    run(losses(), "5m")
-    run(outages(), "15s")
+@pytest.mark.parametrize("timeline", list(outages()), ids=lambda it: it["name"])
+def test_only_a_lasting_problem_is_an_alert(timeline):
+    play(timeline, "15s")
+
+
+def an_hour_of(group, name, start):
+    """The series of real sidecars, as if their gauges stayed as they are now."""
+    found = []
+    for number, sidecar in enumerate(group):
+        gauges = dict(re.findall(r"(?m)^gossip_sidecar_(keys|started_empty) (\d+)$", sidecar.get("/metrics").decode()))
+        found += process(f"{name}-{number}", start, start + HOUR, gauges["keys"], range(HOUR * int(gauges["started_empty"])))
+    return found
+
+
+@pytest.mark.parametrize(("size", "lost_volumes", "fires"), [(1, 0, False), (1, 1, True), (3, 0, False), (3, 1, False), (3, 3, True)])
+def test_the_alert_of_a_lost_map_fires_if_a_killed_group_has_lost_all_volumes(stage, key_file, size, lost_volumes, fires):
+    ips = [new_ip() for _ in range(size)]
+    volumes = [stage.folder / ip for ip in ips]
+
+    def start_group():
+        settings = {"SERVICE_DNS_NAME": ",".join(ips), "GOSSIP_KEY_FILE": key_file, "SNAPSHOT_INTERVAL": "10ms"}
+        for volume in volumes:
+            volume.mkdir(exist_ok=True)
+
+        group = [stage.sidecar(ip, SNAPSHOT_FILE=volume / "map", **settings) for ip, volume in zip(ips, volumes)]
+        for sidecar in group:
+            sidecar.wait_until_ready()
+        return group
+
+    def is_saved(volume):
+        return attempt("grep", "-rq", "saved-key", volume).returncode == 0
+
+    group = start_group()
+    assert group[0].status("PUT", "/map/saved-key", b"value") == 201
+    until("all have saved the key", lambda: all(map(is_saved, volumes)))
+    before = an_hour_of(group, "before", 0)
+
+    for sidecar in group:
+        sidecar.crash()
+    for volume in volumes[:lost_volumes]:
+        shutil.rmtree(volume)
+    after = an_hour_of(start_group(), "after", HOUR)
+
+    play(case("real pods", before + after, never(HOUR), lost_at(70) if fires else never(2 * HOUR)), "5m")

@@ -1,24 +1,26 @@
-"""Prints tests for `promtool test rules`: alerts and dashboard in a Prometheus that collects from two clusters.
-
-Usage: python3 tests/docs/sites.py alerts               the tests of alerts-test.yaml, with everything happening in both clusters
-       python3 tests/docs/sites.py dashboard METRICS    the dashboard's queries, on the series in this copy of /metrics
-"""
+"""The alerts and the dashboard in a Prometheus that collects from two clusters."""
 
 import json
 import re
-import sys
-from pathlib import Path
 
-MONITORING = Path(__file__).resolve().parents[2] / "deploy/monitoring"
+import pytest
+from harness.commands import run
+
+from .prometheus import MONITORING, RULES, assert_promtool_passes
+
+pytestmark = pytest.mark.needs("promtool")
 
 
-def alert_tests():
+def test_each_alert_fires_for_each_cluster_by_itself(tmp_path):
     text = (MONITORING / "alerts-test.yaml").read_text()
-    text = text.replace("[alerts.yaml]", json.dumps([str(MONITORING / "alerts.yaml")]))
+    text = text.replace("[alerts.yaml]", json.dumps([str(RULES)]))
 
     # Each series and each expected alert is split where its labels begin, and written twice.
     text = re.sub(r"( +- \{series: '\w+\{)([^}]*\}[^}]*\}\n)", r'\1cluster="north", \2\1cluster="south", \2', text)
-    return re.sub(r"( +- exp_labels: \{)(.*\n(?: {12}.*\n)+)", r"\1cluster: north, \2\1cluster: south, \2", text)
+    text = re.sub(r"( +- exp_labels: \{)(.*\n(?: {12}.*\n)+)", r"\1cluster: north, \2\1cluster: south, \2", text)
+
+    (tmp_path / "test.yaml").write_text(text)
+    run("promtool", "test", "rules", tmp_path / "test.yaml")
 
 
 def series_of(metrics, labels, power):
@@ -30,7 +32,7 @@ def series_of(metrics, labels, power):
     ]
 
 
-def dashboard_tests(metrics):
+def test_the_dashboard_shows_the_chosen_cluster_and_group(metrics):
     """With a cluster and a group chosen, a panel shows what it shows for the same pod without those labels, and nothing of the others."""
     dashboard = json.loads((MONITORING / "dashboard.json").read_text())
     [everywhere] = [it["allValue"] for it in dashboard["templating"]["list"] if it["name"] == "cluster"]
@@ -61,7 +63,4 @@ def dashboard_tests(metrics):
         ],
         "promql_expr_test": [{"expr": it, "eval_time": "5m", "exp_samples": [{"value": 1}]} for it in comparisons],
     }
-    return json.dumps({"tests": [test]})
-
-
-print(alert_tests() if sys.argv[1] == "alerts" else dashboard_tests(Path(sys.argv[2]).read_text()))
+    assert_promtool_passes({"tests": [test]})
