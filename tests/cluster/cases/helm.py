@@ -336,8 +336,8 @@ def remove_sidecar(group, helm_program="helm"):
     """The manual's steps, all but the last."""
     add_cron_job(group)
 
-    group.shell(block("docs/HELM.md", "last-map"))
-    exported = parse_export(max(group.folder.glob("last-map-*.ndjson")).read_text())
+    group.shell(block("docs/OPERATIONS.md", "is whole"))
+    exported = parse_export(max(group.folder.glob("map-*.ndjson")).read_text())
     group.check(exported.get("landmark") == "here", "the export has the map", list(exported)[:5])
 
     said = group.shell(block("docs/HELM.md", "kubectl get cronjobs"))

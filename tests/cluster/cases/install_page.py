@@ -142,10 +142,10 @@ def the_removal_leaves_the_export_and_the_application(group):
     run_on_schedule(group, supplied_job(group)[0])
 
     page = (ROOT / "docs/INSTALL.md").read_text().partition("## Remove it")[2]
-    export, removal, key_deletion, _, backup_deletion = [it for it in blocks("docs/INSTALL.md", "sh") if it in page]
+    removal, key_deletion, _, backup_deletion = [it for it in blocks("docs/INSTALL.md", "sh") if it in page]
 
-    group.paste(export)
-    exported = parse_export(max(group.folder.parent.glob("last-map-*.ndjson")).read_text())
+    group.paste(block("docs/OPERATIONS.md", "is whole"))
+    exported = parse_export(max(group.folder.parent.glob("map-*.ndjson")).read_text())
     group.check("landmark" in exported, "the export has the map", exported)
 
     group.paste(removal)
