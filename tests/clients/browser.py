@@ -3,8 +3,10 @@
 import base64
 import json
 import os
+import select
 import subprocess
-from pathlib import Path
+
+from harness import HANG_LIMIT_SECS
 
 # Without the sandbox, which root cannot have. Chromium reads commands from descriptor 3, and answers on 4.
 COMMAND = (
@@ -14,7 +16,7 @@ COMMAND = (
 
 
 class Browser:
-    """One tab. A call waits for as long as it takes, so the caller needs a time limit."""
+    """One tab."""
 
     def __init__(self, stage):
         command = ["sh", "-c", COMMAND, stage.folder / "profile"]
@@ -30,6 +32,7 @@ class Browser:
 
     def receive(self):
         while b"\0" not in self.unread:
+            assert select.select([self.process.stdout], [], [], HANG_LIMIT_SECS)[0], "the browser is silent"
             received = os.read(self.process.stdout.fileno(), 1 << 20)
             assert received, "the browser has exited"
             self.unread += received
@@ -79,4 +82,5 @@ class Browser:
         """Of the whole page, or of its top."""
         size = self.call("Page.getLayoutMetrics")["cssContentSize"]
         clip = size | {"height": height or size["height"], "scale": 1}
-        Path(path).write_bytes(base64.b64decode(self.call("Page.captureScreenshot", clip=clip, captureBeyondViewport=True)["data"]))
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_bytes(base64.b64decode(self.call("Page.captureScreenshot", clip=clip, captureBeyondViewport=True)["data"]))

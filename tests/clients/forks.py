@@ -1,35 +1,28 @@
-"""What only the Python client can meet: forks, also those of the real gunicorn and uWSGI, and callbacks that a thread cannot serve.
-
-Usage: tests/clients/forks.py BINARY    Needs gunicorn, gevent and uwsgi_python3.
-The last line is the verdict: "client-forks: N passed, N failed".
-"""
+"""A program of test_forks.py, which runs the scenario that its argument names. It runs in the system's Python, without pytest."""
 
 import ctypes
 import functools
-import json
 import os
 import pickle
-import shutil
 import signal
 import sys
 import threading
 import traceback
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
-from harness import HANG_LIMIT_SECS, ROOT
-from harness.commands import attempt
+from harness import BINARY, HANG_LIMIT_SECS
 from harness.proxy import Proxy
-from harness.report import assert_same, check, suite
-from harness.sidecar import frozen, new_ip, request
+from harness.sidecar import frozen
 from harness.stage import Stage
 from harness.wait import until_same
-from idle import await_idle_threads
 
-sys.path.append(str(ROOT / "clients/python"))
-from gossip_sidecar import Client, Status
+from .idle import await_idle_threads
+from .python_client import Client, Status
 
-WORKERS = 3
+
+def assert_same(found, expected):
+    """Without pytest, a plain assert would not show the values."""
+    assert found == expected, f"{found!r} is not {expected!r}"
 
 
 def fork_in_c():
@@ -38,14 +31,14 @@ def fork_in_c():
     return ctypes.PyDLL(None).fork()
 
 
-def start_child(work, fork=os.fork, time_limit_s=HANG_LIMIT_SECS):
+def start_child(work, fork=os.fork):
     """Returns a function that waits for the child, and checks that its work has succeeded."""
     pid = fork()
     if pid != 0:
         return lambda: assert_same(os.waitpid(pid, 0)[1], 0)
 
     try:
-        signal.alarm(time_limit_s)
+        signal.alarm(HANG_LIMIT_SECS)
         work()
         os._exit(0)
     finally:
@@ -59,7 +52,7 @@ def follow(stage, sidecar, *callbacks):
     return copy
 
 
-def the_first_read_has_what_changed_since_the_fork(stage, sidecar, fork):
+def the_first_read_has_what_changed_since_the_fork(stage, sidecar, fork=os.fork):
     sidecar.put("a", b"old")
     heard = []
     copy = follow(stage, sidecar, lambda key, _: heard.append(copy.get(key)))
@@ -76,6 +69,10 @@ def the_first_read_has_what_changed_since_the_fork(stage, sidecar, fork):
 
     start_child(work, fork)()
     until_same(lambda: copy.get("a"), "newer")
+
+
+def the_first_read_has_what_changed_since_a_fork_in_c(stage, sidecar):
+    the_first_read_has_what_changed_since_the_fork(stage, sidecar, fork_in_c)
 
 
 def a_child_whose_sidecar_is_silent_has_a_stale_copy(stage, sidecar):
@@ -163,81 +160,29 @@ def the_copy_outlives_a_callback(stage, sidecar, on_change, words):
     assert_same((copy.status, copy.get("b")), (Status.CURRENT, "1"))
 
 
-def the_workers_follow(stage, sidecar, command):
-    sidecar.put("flags/shop", b"first")
-    ip = new_ip()
-    paths = f"{ROOT}/clients/python:{ROOT}/tests/clients"
-    environment = {"PATH": os.environ["PATH"], "SIDECAR": sidecar.url, "PYTHONPATH": paths, "PYTHONDONTWRITEBYTECODE": "1"}
-    server = stage.spawn(command.format(address=f"{ip}:8000").split(), env=environment, cwd=stage.folder, start_new_session=True)
-    stage.callback(os.killpg, server.pid, signal.SIGKILL)
-
-    def ask(_):
-        status, body = request((ip, 8000), "GET", "/")
-        return None if not status and b"ConnectionRefusedError" in body else json.loads(body)
-
-    def all_workers_answer(value):
-        latest = {}
-
-        def ask_many():
-            with ThreadPoolExecutor(4 * WORKERS) as pool:
-                latest.update({pid: [is_forked, answer] for pid, is_forked, answer in filter(None, pool.map(ask, range(4 * WORKERS)))})
-            return list(latest.values())
-
-        until_same(ask_many, [[True, {"copy": value, "status": "current", "read": value}]] * WORKERS)
-
-    all_workers_answer("first")
-    sidecar.put("flags/shop", b"second")
-    all_workers_answer("second")
-
-    sidecar.crash()
-    sidecar.start_again()
-    sidecar.put("flags/shop", b"third")
-    all_workers_answer("third")
+def the_copy_outlives_a_callback_that_exits(stage, sidecar):
+    the_copy_outlives_a_callback(stage, sidecar, lambda *_: sys.exit(), "SystemExit")
 
 
-def greenlets_stay_behind(stage, sidecar):
-    """gunicorn's Python is the one that has gevent."""
-    python = Path(shutil.which("gunicorn")).resolve().with_name("python")
-    variables = {"PYTHONPATH": f"{ROOT}/clients/python", "GOSSIP_SIDECAR_URL": sidecar.url}
-    done = attempt(python, "-B", ROOT / "tests/clients/greenlets.py", env=variables)
-    assert_same((done.stderr, done.stdout), ("", "each change once\n" * (WORKERS + 1)))
+def the_copy_outlives_a_callback_that_returns_a_coroutine(stage, sidecar):
+    async def evict():
+        pass
+
+    the_copy_outlives_a_callback(stage, sidecar, lambda *_: evict(), "async")
 
 
-async def evict():
-    pass
+SCENARIOS = [
+    the_first_read_has_what_changed_since_the_fork,
+    the_first_read_has_what_changed_since_a_fork_in_c,
+    a_child_whose_sidecar_is_silent_has_a_stale_copy,
+    a_fork_may_come_before_the_first_copy,
+    a_fork_may_come_amid_callbacks_and_while_a_lock_is_held,
+    a_closed_copy_stays_closed,
+    each_process_has_its_own_connections,
+    the_copy_outlives_a_callback_that_exits,
+    the_copy_outlives_a_callback_that_returns_a_coroutine,
+]
 
-
-def cases():
-    yield "a fork in C", the_first_read_has_what_changed_since_the_fork, [fork_in_c]
-    yield "os.fork", the_first_read_has_what_changed_since_the_fork, [os.fork]
-    for test in [
-        a_child_whose_sidecar_is_silent_has_a_stale_copy,
-        a_fork_may_come_before_the_first_copy,
-        a_fork_may_come_amid_callbacks_and_while_a_lock_is_held,
-        a_closed_copy_stays_closed,
-        each_process_has_its_own_connections,
-    ]:
-        yield "os.fork", test, []
-
-    yield "sys.exit", the_copy_outlives_a_callback, [lambda *_: sys.exit(), "SystemExit"]
-    yield "a coroutine", the_copy_outlives_a_callback, [lambda *_: evict(), "async"]
-
-    gunicorn = f"gunicorn wsgi --preload --workers {WORKERS} --bind {{address}} --log-level error"
-    uwsgi = f"uwsgi_python3 --module wsgi --master --enable-threads --processes {WORKERS} --http-socket {{address}} --logto uwsgi.log"
-    yield "gunicorn", the_workers_follow, [gunicorn]
-    yield "gevent", greenlets_stay_behind, []
-    yield "uWSGI", the_workers_follow, [uwsgi]
-    yield "uWSGI with hooks", the_workers_follow, [f"{uwsgi} --py-call-uwsgi-fork-hooks"]
-
-
-def run(test, arguments):
-    with Stage(os.path.abspath(sys.argv[1])) as stage:
-        test(stage, *stage.sidecars(1), *arguments)
-
-
-with suite("client-forks"):
-    for name, test, arguments in cases():
-        # In a process of its own, a case meets no thread of an earlier one. A time limit would leave its sidecar running.
-        # A failure ends the suite, since it may be an expired wait.
-        start_child(functools.partial(run, test, arguments), time_limit_s=0)()
-        check(True, f"{name}: {test.__name__.replace('_', ' ')}")
+if __name__ == "__main__":
+    with Stage(BINARY) as stage:
+        globals()[sys.argv[1]](stage, *stage.sidecars(1))

@@ -1,4 +1,4 @@
-"""A program of forks.py. Like `gunicorn --preload --worker-class gevent`, it forks three workers beside a live copy's greenlet.
+"""A program of test_forks.py. Like `gunicorn --preload --worker-class gevent`, it forks three workers beside a live copy's greenlet.
 
 Flags then go on and off. Each of the four processes prints what its callbacks have heard, in a few words.
 """

@@ -1,10 +1,11 @@
-"""The application of forks.py. It starts its live copy on import, before the server forks its workers."""
+"""The application of test_forks.py. It starts its live copy on import, before the server forks its workers."""
 
 import json
 import os
 
 from gossip_sidecar import Client
-from idle import await_idle_threads
+
+from .idle import await_idle_threads
 
 sidecar = Client(os.environ["SIDECAR"])
 sidecar.get("flags/shop")  # The workers inherit this connection.

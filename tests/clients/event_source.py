@@ -1,6 +1,6 @@
-"""The application beside a sidecar, for tests/scripts/event-source.sh: a page, and the sidecar's /map on the same origin.
+"""The application beside a sidecar, for test_feeds.py: a page, and the sidecar's /map on the same origin.
 
-Usage: event-source.py SIDECAR-URL FILE
+Usage: event_source.py SIDECAR-URL FILE
 
 Prints its port. The page follows a feed with EventSource and reports each state of its map, which is appended to FILE.
 `POST /cut` ends all feeds.

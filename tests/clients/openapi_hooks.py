@@ -1,4 +1,4 @@
-"""Hooks of schemathesis for tests/scripts/openapi.sh."""
+"""Hooks of schemathesis for test_openapi.py."""
 
 import re
 

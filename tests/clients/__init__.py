@@ -1,0 +1,1 @@
+"""Other people's programs as clients: those derived from OpenAPI, OpenFeature, proxies, a browser, gunicorn and uWSGI."""
