@@ -6,6 +6,7 @@
 # A node counts even while it is down or cordoned, so that a drain does not leave two copies of the map on one node. The drained pod
 # stays Pending instead. Kubernetes cannot tell such a node from one that is tainted for good, as a control plane often is. So with more
 # replicas than usable nodes, exclude that node by the patch in docs/INSTALL.md, or a pod stays Pending for ever.
+# `kubectl describe nodes | grep -E '^(Name|Taints):'` shows the taints.
 #
 # Like any topologySpreadConstraint, this one turns off the scheduler's own spreading over zones.
 apiVersion: kustomize.config.k8s.io/v1alpha1
