@@ -3,6 +3,10 @@
 //! Each member is asked once for what the waiters need. For as long as the wait lasts, all members
 //! are then asked again and again. That repeats calls which have not helped, and notices members
 //! that have died since they answered.
+//!
+//! The pause before they are asked again counts from the last of their first answers. Any earlier,
+//! the repeated calls would keep the connections to distant peers busy when the next write comes.
+//! That write would wait two round trips, which is long enough to repeat the calls once more.
 
 use super::calls::OpenCalls;
 use crate::core::gossip::membership::{Awaited, Member, Members, SyncPoint};
@@ -50,27 +54,27 @@ impl MemberPoll {
         let next_call = members.next_call();
         debug_assert!(awaited.sync_point.call <= next_call, "the next call satisfies any waiter");
 
-        let is_further_write = awaited.sync_point.revision > self.awaited.sync_point.revision;
         let sync_point = self.awaited.sync_point.join(awaited.sync_point);
         self.awaited = Awaited { sync_point, ..awaited };
-
-        // To ask again while the members are being asked anyway would only keep their connections
-        // busy when the next write comes.
-        if demand == SyncDemand::Normal && (is_further_write || calls.expect_awaited_answer()) {
-            self.again_at_ms = now_ms + self.interval_ms(members);
-        }
 
         if demand != self.demand {
             self.demand = demand;
             self.start_over(next_call);
         }
-        if demand == SyncDemand::None || now_ms < self.again_at_ms {
+        if self.again_at_ms(calls).is_none_or(|again_at_ms| now_ms < again_at_ms) {
             return false;
         }
 
         self.first_repeated_call = next_call;
         self.again_at_ms = now_ms + self.interval_ms(members);
         true
+    }
+
+    /// Restarts the pause before all members are asked again.
+    pub fn note_first_answer(&mut self, members: &Members, now_ms: u64) {
+        if self.demand == SyncDemand::Normal {
+            self.again_at_ms = now_ms + self.interval_ms(members);
+        }
     }
 
     fn interval_ms(&self, members: &Members) -> u64 {
@@ -101,6 +105,11 @@ impl MemberPoll {
         is_behind || is_outdated
     }
 
+    /// Whether somebody waits, and a call to the member would be the first on their behalf.
+    pub fn wants_first_call(&self, member: &Member, members: &Members) -> bool {
+        self.demand != SyncDemand::None && self.is_unasked(member, members)
+    }
+
     /// Whether the member has yet to be asked, for the first time or again.
     pub fn wants_call(&self, member: &Member, members: &Members) -> bool {
         let is_due_again = member.plan.asked().call < self.first_repeated_call;
@@ -129,8 +138,12 @@ impl MemberPoll {
         (asked.call + 1).max(self.first_call)
     }
 
-    /// When all members are asked again.
-    pub fn again_at_ms(&self) -> Option<u64> {
-        (self.demand != SyncDemand::None).then_some(self.again_at_ms)
+    /// When all members are asked again. A first answer that is overdue does not put that off.
+    pub fn again_at_ms(&self, calls: &OpenCalls) -> Option<u64> {
+        match self.demand {
+            SyncDemand::None => None,
+            SyncDemand::Normal if calls.expect_first_answer() => None,
+            SyncDemand::Normal | SyncDemand::LastChance => Some(self.again_at_ms),
+        }
     }
 }
