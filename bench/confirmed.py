@@ -31,12 +31,14 @@ REPLICA_PORTS = (7341, 7342)
 VALUE = b"x" * VALUE_BYTES
 
 ROUND_TRIP_S = 0.1
-GROUP_SIZES = (12, 24, 40, 60, 64, 80, 100)
+GROUP_SIZES = (3, 12, 24, 40, 60, 64, 80, 100)
 # That of the manifests, which decides how many peers a pod accepts.
 LIMIT_MIB = 31
 # A pod closes a connection that it has not used for 60 s, and its rounds take a while to slow down.
 IDLE_S = 90
 TIMED_WRITES = 7
+# A steady writer goes on for several rounds of gossip, each of which might put it out of step with its peers.
+STEADY_WRITES = 50
 # How many pods at a time make the writes that only open connections.
 WARMING_AT_ONCE = 4
 
@@ -107,7 +109,7 @@ def situations(group: DistantGroup, target: Target) -> Iterator[tuple[str, list[
     # Only a pod's first write finds its connections closed.
     yield CLOSED, group.hosts[:3]
 
-    yield OPEN, [group.hosts[0]] * TIMED_WRITES
+    yield OPEN, [group.hosts[0]] * STEADY_WRITES
 
     with concurrent.futures.ThreadPoolExecutor(WARMING_AT_ONCE) as pool:
         list(pool.map(lambda host: time_write_s(host, target), group.hosts))
@@ -120,7 +122,7 @@ def redis_round_trips(size: int) -> Iterator[Sample]:
         primary = group.hosts[0]
         with primary.entered():
             target = distant_redis(group.processes, group.hosts)
-        yield from timed_writes("Redis", group, OPEN, [primary] * TIMED_WRITES, target)
+        yield from timed_writes("Redis", group, OPEN, [primary] * STEADY_WRITES, target)
 
 
 def timed_writes(system: str, group: DistantGroup, situation: str, writers: list[Host], target: Target) -> Iterator[Sample]:
