@@ -5,7 +5,6 @@ import ctypes
 import fcntl
 import http.client
 import itertools
-import os
 import re
 import resource
 import socket
@@ -124,9 +123,12 @@ def test_a_body_waits_for_no_acknowledgement(stage, node):
 
 
 def borrowed_socket(pid, descriptor):
-    pidfd_getfd = 438
-    with open(os.pidfd_open(pid)) as process:
-        return socket.socket(fileno=ctypes.CDLL(None).syscall(pidfd_getfd, process.fileno(), descriptor, 0))
+    """Not every build of Python has os.pidfd_open."""
+    syscall = ctypes.CDLL(None).syscall
+    pidfd_open, pidfd_getfd = 434, 438
+
+    with open(syscall(pidfd_open, pid, 0)) as process:
+        return socket.socket(fileno=syscall(pidfd_getfd, process.fileno(), descriptor, 0))
 
 
 @busy
