@@ -6,7 +6,7 @@ import pytest
 from harness import ROOT
 from harness.commands import attempt, run
 
-from .prometheus import MONITORING, RULES
+from .prometheus import MONITORING, RULES, assert_file_passes
 
 
 def count_in(file, pattern):
@@ -32,7 +32,7 @@ def test_promtool_accepts_the_alert_rules():
 
 @pytest.mark.needs("promtool")
 def test_each_alert_fires_and_stays_silent_as_its_test_says():
-    run("promtool", "test", "rules", MONITORING / "alerts-test.yaml")
+    assert_file_passes(MONITORING / "alerts-test.yaml")
 
 
 def test_every_alert_has_a_test():

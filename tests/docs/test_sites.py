@@ -4,9 +4,8 @@ import json
 import re
 
 import pytest
-from harness.commands import run
 
-from .prometheus import MONITORING, RULES, assert_promtool_passes
+from .prometheus import MONITORING, RULES, assert_file_passes, assert_promtool_passes
 
 pytestmark = pytest.mark.needs("promtool")
 
@@ -20,7 +19,7 @@ def test_each_alert_fires_for_each_cluster_by_itself(tmp_path):
     text = re.sub(r"( +- exp_labels: \{)(.*\n(?: {12}.*\n)+)", r"\1cluster: north, \2\1cluster: south, \2", text)
 
     (tmp_path / "test.yaml").write_text(text)
-    run("promtool", "test", "rules", tmp_path / "test.yaml")
+    assert_file_passes(tmp_path / "test.yaml")
 
 
 def series_of(metrics, labels, power):

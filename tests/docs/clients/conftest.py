@@ -2,11 +2,11 @@ import fcntl
 import os
 import re
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 from harness import ROOT
-from harness.commands import run
 from harness.pages import blocks
 
 GO_MODULE = """module shop
@@ -52,6 +52,7 @@ def build_go_project(project):
     (project / "readme/main.go").write_text(AROUND_THE_README % blocks("clients/README.md", "go")[0])
     shutil.copy(Path(__file__).with_name("driver.go"), project / "driver")
 
+    # Without a time limit, since these only compute, and a busy machine may take long.
     environment = os.environ | {"GOCACHE": str(project / "_cache")}
-    run("go", "vet", "./...", cwd=project, env=environment)
-    run("go", "build", "-o", "bin/", "./...", cwd=project, env=environment)
+    subprocess.run(["go", "vet", "./..."], cwd=project, env=environment, check=True)
+    subprocess.run(["go", "build", "-o", "bin/", "./..."], cwd=project, env=environment, check=True)
