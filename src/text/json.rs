@@ -14,7 +14,7 @@ const ESCAPE_ALLOWANCE_BYTES: usize = 64;
 pub fn value(out: &mut dyn Sink, bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return base64_object(out, bytes) };
 
-    let escaped_len = measure(&|out| string(out, text));
+    let escaped_len = string_len(text);
     if escaped_len > 2 * text.len() + ESCAPE_ALLOWANCE_BYTES {
         base64_object(out, bytes);
     } else {
@@ -30,11 +30,24 @@ fn base64_object(out: &mut dyn Sink, bytes: &[u8]) {
 
 /// Writes a quoted string.
 pub fn string(out: &mut dyn Sink, text: &str) {
+    write_string::<true>(out, text);
+}
+
+/// The length of what [`string`] writes.
+///
+/// A value that is JSON itself is full of quotes, and counting them is far faster than stopping at
+/// each.
+fn string_len(text: &str) -> usize {
+    let quotes = memchr::memchr_iter(b'"', text.as_bytes()).count();
+    quotes + measure(&|out| write_string::<false>(out, text))
+}
+
+fn write_string<const ESCAPES_QUOTES: bool>(out: &mut dyn Sink, text: &str) {
     out.push_str("\"");
 
     let mut rest = text;
     loop {
-        let (plain, after_plain) = rest.split_at(plain_len(rest.as_bytes()));
+        let (plain, after_plain) = rest.split_at(plain_len::<ESCAPES_QUOTES>(rest.as_bytes()));
         out.push_str(plain);
 
         let mut chars = after_plain.chars();
@@ -65,12 +78,14 @@ fn write_char(out: &mut dyn Sink, char: char) {
 ///
 /// Scanning bytes is ten times as fast as decoding characters, and scanning eight bytes at once is
 /// faster still.
-fn plain_len(text: &[u8]) -> usize {
+fn plain_len<const ESCAPES_QUOTES: bool>(text: &[u8]) -> usize {
     let mut len = 0;
-    while text[len..].first_chunk().is_some_and(|&chunk| is_plain_ascii(chunk)) {
+    while text[len..].first_chunk().is_some_and(|&chunk| is_plain_ascii::<ESCAPES_QUOTES>(chunk)) {
         len += 8;
     }
-    len + text[len..].iter().take_while(|byte| !may_need_escape(**byte)).count()
+
+    let is_plain = |byte: &&u8| !may_need_escape(**byte) || (!ESCAPES_QUOTES && **byte == b'"');
+    len + text[len..].iter().take_while(is_plain).count()
 }
 
 fn may_need_escape(byte: u8) -> bool {
@@ -78,10 +93,10 @@ fn may_need_escape(byte: u8) -> bool {
     matches!(byte, 0..=0x1f | b'"' | b'\\' | 0x7f | 0xc2 | 0xe2)
 }
 
-/// Whether all eight bytes are printable ASCII, other than a quote or a backslash.
+/// Whether all eight bytes are printable ASCII, other than a backslash or a quote to be escaped.
 ///
 /// The bytes are tested together, as one `u64`. Each test sets the high bit of a byte that fails.
-fn is_plain_ascii(bytes: [u8; 8]) -> bool {
+fn is_plain_ascii<const ESCAPES_QUOTES: bool>(bytes: [u8; 8]) -> bool {
     let word = u64::from_le_bytes(bytes);
     let repeated = |byte: u8| u64::from_le_bytes([byte; 8]);
 
@@ -92,7 +107,8 @@ fn is_plain_ascii(bytes: [u8; 8]) -> bool {
     // XOR turns an equal byte into 0, and subtracting 1 then wraps around.
     let equal_to = |byte: u8| (word ^ repeated(byte)).wrapping_sub(repeated(1));
 
-    let failed = non_ascii | below_space | equal_to(b'"') | equal_to(b'\\') | equal_to(0x7f);
+    let quote = if ESCAPES_QUOTES { equal_to(b'"') } else { 0 };
+    let failed = non_ascii | below_space | quote | equal_to(b'\\') | equal_to(0x7f);
     failed & repeated(0x80) == 0
 }
 
@@ -132,7 +148,9 @@ mod tests {
             for place in 0..16 {
                 let (before, after) = "0123456789abcdef".split_at(place);
                 let wanted = format!("\"{before}{}{after}\"", &alone[1..alone.len() - 1]);
-                assert_eq!(quoted(&format!("{before}{char}{after}")), wanted);
+                let text = format!("{before}{char}{after}");
+                assert_eq!(quoted(&text), wanted);
+                assert_eq!(string_len(&text), wanted.len());
             }
         }
     }
