@@ -1,8 +1,8 @@
 // How a session lies in the map: its keys, their values, and how long each lasts.
 //
-//	sessions/HASH      the marker, which is empty. A logout deletes it, and a save that may not know of that leaves it alone.
+//	sessions/HASH      the lease, which is empty. A logout deletes it, and a save that may not know of that leaves it alone.
 //	sessions/HASH/d    the data, as JSON. Each save rewrites it, and so renews its TTL.
-//	sessions/new/HASH  a new visitor's age in seconds, a space, and the data. It is empty once the cookie has returned.
+//	sessions/new/HASH  a new visitor's idle timeout in seconds, a space, and the data. It is empty once the cookie has returned.
 //
 // An ordinary session exists while the first two keys do. A new visitor has only the third.
 
@@ -22,17 +22,22 @@ const (
 	day               = 24 * time.Hour
 	longestTTL        = 366 * day
 	longestVisitorTTL = 30 * time.Minute
-	// A marker lasts for this many ages, and is renewed once it has less than one left.
-	markerAges = 1.25
+	// A lease lasts for this many idle timeouts, and is renewed once it has less than one left.
+	leaseIdleTimeouts = 1.25
 
 	// In characters of base64, for 132 bits.
 	hashLength = 22
 )
 
-type sessionKeys struct{ marker, data, visitor string }
+type sessionKeys struct{ lease, data, visitor string }
 
 func (k sessionKeys) all() []string {
-	return []string{k.marker, k.data, k.visitor}
+	return []string{k.lease, k.data, k.visitor}
+}
+
+// withoutData shows whether a session has ended. The data may be large.
+func (k sessionKeys) withoutData() []string {
+	return []string{k.lease, k.visitor}
 }
 
 // content is a session's data as text, and how long the session lasts from now without a save.
@@ -72,33 +77,29 @@ func (s *Sessions) sessionsIn(found map[string]Entry) map[sessionKeys]*content {
 	return sessions
 }
 
-func (s *Sessions) markerTTL(age time.Duration) time.Duration {
+func (s *Sessions) leaseTTL(age time.Duration) time.Duration {
 	if s.Longest != 0 {
 		return s.Longest
 	}
 
-	// No marker is renewed beside a dead node, so even that of a short session lasts a day.
-	return atMost(time.Duration(math.Max(markerAges*float64(age), float64(day))), longestTTL)
+	// No lease is renewed beside a dead node, so even that of a short session lasts a day.
+	return atMost(time.Duration(math.Max(leaseIdleTimeouts*float64(age), float64(day))), longestTTL)
 }
 
 func (s *Sessions) visitorTTL(age time.Duration) time.Duration {
-	return atMost(atMost(age, s.markerTTL(age)), longestVisitorTTL)
+	return atMost(atMost(age, s.leaseTTL(age)), longestVisitorTTL)
 }
 
 func sessionIn(found map[string]Entry, keys sessionKeys) *content {
-	if ordinary := ordinaryIn(found, keys); ordinary != nil {
-		return ordinary
+	if data, hasData := found[keys.data]; hasLease(found, keys) && hasData {
+		return &content{data.Value, data.TTL}
 	}
 	return visitorIn(found, keys)
 }
 
-func ordinaryIn(found map[string]Entry, keys sessionKeys) *content {
-	marker, hasMarkerKey := found[keys.marker]
-	data, hasData := found[keys.data]
-	if hasMarker := hasMarkerKey && marker.Value == ""; !hasMarker || !hasData {
-		return nil
-	}
-	return &content{data.Value, data.TTL}
+func hasLease(found map[string]Entry, keys sessionKeys) bool {
+	lease, isPresent := found[keys.lease]
+	return isPresent && lease.Value == ""
 }
 
 func visitorIn(found map[string]Entry, keys sessionKeys) *content {
@@ -115,7 +116,7 @@ func keysToDelete(found map[string]Entry, keys sessionKeys) []string {
 	if _, hasVisitorKey := found[keys.visitor]; hasVisitorKey {
 		return keys.all()
 	}
-	return []string{keys.marker, keys.data}
+	return []string{keys.lease, keys.data}
 }
 
 func visitorValue(visitor content) string {

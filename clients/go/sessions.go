@@ -16,7 +16,7 @@ import (
 const (
 	// Beside a dead pod, each login and save takes this long.
 	writeWait = time.Second
-	// Unchanged data is written again only once its expiry would move by this much, or by a tenth of its age.
+	// Unchanged data is written again only once its expiry would move by this much, or by a tenth of the idle timeout.
 	renewalStep = time.Minute
 	// A logout usually takes two deletions, and one more each time that another pod's write crosses it.
 	maxDeletions = 8
@@ -35,11 +35,11 @@ var ErrSessionEnded = errors.New("the session was logged out, or has expired")
 //
 // This file has the steps, and session_layout.go the keys. docs/internals/SESSIONS.md gives the reason for each step.
 //
-// A session's age is how long it lasts without a save. Change the fields only before the first call.
+// A session's age is its idle timeout: how long it lasts without a save. Change the fields only before the first call.
 type Sessions struct {
 	Client *Client
 	Prefix string
-	// Longest is how long a session lasts with any number of saves. Zero stands for no such limit.
+	// Longest is the absolute timeout: how long a session lasts with any number of saves. Zero stands for none.
 	Longest time.Duration
 
 	secrets *[][]byte // Behind a pointer, so that printing does not show them.
@@ -122,7 +122,7 @@ func (s *Sessions) Load(ctx context.Context, id string) (*Session, error) {
 	return storedNow(id, *loaded), nil
 }
 
-// Save writes the session's data if it has changed, and renews its age. It fails with ErrSessionEnded if the session is gone.
+// Save writes the session's data if it has changed, and restarts its idle timeout. It fails with ErrSessionEnded if the session is gone.
 func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration) error {
 	if err := s.check(age); err != nil {
 		return err
@@ -133,29 +133,30 @@ func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration
 	keys := s.keysOfID(session.ID)
 	if !isChanged && (wanted.age-time.Until(session.expiresAt)).Abs() < atMost(age/10, renewalStep) {
 		// The caller may send the cookie again, which would replace that of a login since.
-		found, err := s.Client.GetMany(ctx, keys.all())
-		if err == nil && sessionIn(found, keys) == nil {
+		found, err := s.Client.GetMany(ctx, keys.withoutData())
+		if err == nil && !hasLease(found, keys) && visitorIn(found, keys) == nil {
 			return ErrSessionEnded
 		}
 		return err
 	}
 
-	var err error
-	if isChanged {
-		err = s.write(ctx, keys.data, wanted.text, wanted.age, "*")
-	} else {
-		err = s.renewData(ctx, keys, wanted.age)
-	}
+	isWritten, err := s.writeData(ctx, keys, wanted, isChanged)
 	if tolerate(err, http.StatusPreconditionFailed) != nil {
 		return err
 	}
 
-	found, err := s.Client.GetMany(ctx, keys.all())
+	names := keys.all()
+	if isWritten {
+		names = keys.withoutData()
+	}
+	found, err := s.Client.GetMany(ctx, names)
+	_, hasData := found[keys.data]
+
 	switch {
 	case err != nil:
 		return err
-	case ordinaryIn(found, keys) != nil:
-		err = s.renewMarkerIfDue(ctx, keys, found[keys.marker], wanted.age)
+	case hasLease(found, keys) && (isWritten || hasData):
+		err = s.renewLeaseIfDue(ctx, keys, found[keys.lease], wanted.age)
 	case visitorIn(found, keys) == nil:
 		// The write may have beaten the deletion of the data by a logout on another pod.
 		if _, err := s.Client.Delete(ctx, keys.data, &Options{IfMatch: "*"}); tolerate(err, http.StatusPreconditionFailed) != nil {
@@ -175,7 +176,7 @@ func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration
 // LogOut returns once no ready pod accepts the id, also if this pod does not know it. If it fails, keep the cookie, and repeat it.
 func (s *Sessions) LogOut(ctx context.Context, id string) error {
 	keys := s.keysOfID(id)
-	found, err := s.Client.GetMany(ctx, []string{keys.marker, keys.visitor})
+	found, err := s.Client.GetMany(ctx, keys.withoutData())
 	if len(found) > 0 {
 		return s.deleteUntilGone(ctx, keysToDelete(found, keys))
 	}
@@ -184,7 +185,7 @@ func (s *Sessions) LogOut(ctx context.Context, id string) error {
 	}
 
 	// A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
-	if _, err := s.Client.Put(ctx, keys.marker, "ended", &Options{TTL: longestTTL}); tolerate(err, http.StatusInsufficientStorage) != nil {
+	if _, err := s.Client.Put(ctx, keys.lease, "ended", &Options{TTL: longestTTL}); tolerate(err, http.StatusInsufficientStorage) != nil {
 		return err
 	}
 	return s.deleteUntilGone(ctx, keys.all())
@@ -261,14 +262,14 @@ func (s *Sessions) wantedIn(found map[string]Entry, isWanted func(data json.RawM
 }
 
 func (s *Sessions) writeLogin(ctx context.Context, keys sessionKeys, login content) error {
-	if _, err := s.Client.Put(ctx, keys.marker, "", &Options{TTL: s.markerTTL(login.age)}); err != nil {
+	if _, err := s.Client.Put(ctx, keys.lease, "", &Options{TTL: s.leaseTTL(login.age)}); err != nil {
 		return explainFullMap(err)
 	}
 
-	// A pod that confirms the data also has the marker, since that is an earlier write of this pod.
+	// A pod that confirms the data also has the lease, since that is an earlier write of this pod.
 	err := s.write(ctx, keys.data, login.text, login.age, "")
 	if StatusOf(err) != 0 {
-		_, _ = s.Client.Delete(ctx, keys.marker, nil) // It would only take room.
+		_, _ = s.Client.Delete(ctx, keys.lease, nil) // It would only take room.
 	}
 	return err
 }
@@ -282,9 +283,9 @@ func (s *Sessions) makeOrdinary(keys sessionKeys, visitor content) error {
 	// The caller cannot cancel this, since only the last step finds out whether the first ones have undone a logout.
 	ctx := context.Background()
 
-	// The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
-	markerTTL := s.markerTTL(visitor.age)
-	if _, err := s.Client.Put(ctx, keys.marker, "", &Options{TTL: markerTTL}); err != nil {
+	// The lease comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
+	leaseTTL := s.leaseTTL(visitor.age)
+	if _, err := s.Client.Put(ctx, keys.lease, "", &Options{TTL: leaseTTL}); err != nil {
 		return err
 	}
 	_, err := s.Client.Put(ctx, keys.data, visitor.text, &Options{TTL: visitor.age, IfAbsent: true})
@@ -293,36 +294,41 @@ func (s *Sessions) makeOrdinary(keys sessionKeys, visitor content) error {
 	}
 
 	// This request must not save before all pods have the data, or one of them could copy the first data over that save.
-	if err := s.write(ctx, keys.marker, "", markerTTL, ""); err != nil {
+	if err := s.write(ctx, keys.lease, "", leaseTTL, ""); err != nil {
 		return err
 	}
 
 	// The key is emptied and not deleted, so its absence means that the session has ended. The writes above have then undone that.
 	_, err = s.Client.Put(ctx, keys.visitor, "", &Options{TTL: s.visitorTTL(visitor.age), IfMatch: "*"})
 	if StatusOf(err) == http.StatusPreconditionFailed {
-		_, err = s.Client.DeleteMany(ctx, []string{keys.marker, keys.data}, nil)
+		_, err = s.Client.DeleteMany(ctx, []string{keys.lease, keys.data}, nil)
 	}
 	return err
 }
 
-// renewData keeps what another request has saved.
-func (s *Sessions) renewData(ctx context.Context, keys sessionKeys, age time.Duration) error {
-	present, isPresent, err := s.Client.Get(ctx, keys.data, nil)
-	if !isPresent {
-		return err
+func (s *Sessions) writeData(ctx context.Context, keys sessionKeys, data content, isChanged bool) (isWritten bool, err error) {
+	wanted := Entry{Value: data.text, ETag: "*"}
+	if !isChanged {
+		// A mere renewal keeps what another request has saved.
+		var isPresent bool
+		if wanted, isPresent, err = s.Client.Get(ctx, keys.data, nil); !isPresent {
+			return false, err
+		}
 	}
-	return s.write(ctx, keys.data, present.Value, age, present.ETag)
+
+	err = s.write(ctx, keys.data, wanted.Value, data.age, wanted.ETag)
+	return err == nil, err
 }
 
-func (s *Sessions) renewMarkerIfDue(ctx context.Context, keys sessionKeys, marker Entry, age time.Duration) error {
-	if s.Longest != 0 || marker.TTL >= age {
+func (s *Sessions) renewLeaseIfDue(ctx context.Context, keys sessionKeys, lease Entry, age time.Duration) error {
+	if s.Longest != 0 || lease.TTL >= age {
 		return nil
 	}
 
 	// A logout that any pod knows of arrives first, and fails the precondition. After a failure, a later save tries again.
 	err := s.catchUp(ctx, "all", writeWait)
 	if err == nil {
-		_, err = s.Client.Put(ctx, keys.marker, "", &Options{TTL: s.markerTTL(age), IfMatch: marker.ETag})
+		_, err = s.Client.Put(ctx, keys.lease, "", &Options{TTL: s.leaseTTL(age), IfMatch: lease.ETag})
 	}
 	return tolerate(err, http.StatusPreconditionFailed, http.StatusGatewayTimeout, http.StatusInsufficientStorage)
 }

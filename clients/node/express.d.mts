@@ -3,7 +3,7 @@ import type { SessionOptions } from "./index.mjs";
 
 /** A store for express-session whose logouts stick. */
 export class SessionStore extends Store {
-  /** `age` is how long an idle session lasts if its cookie has no expiry: a day by default. */
+  /** `age` is the idle timeout of a session whose cookie has no expiry: a day by default. */
   constructor(options?: SessionOptions & { age?: number });
 
   get(id: string, callback: (error: any, session?: SessionData | null) => void): void;

@@ -19,7 +19,7 @@ export class SessionStore extends expressSession.Store {
   #ageWithoutExpiry;
   #makeSession;
 
-  // By the object in which a request has it: the session as `SessionKeys` has loaded or created it.
+  // By the object in which a request has it: the stored session, which `SessionKeys` keeps up to date.
   #sessions = new WeakMap();
   // Those objects that their request has saved, and those that `regenerate` has made: for what may be a login, or after a sure logout.
   #saved = new WeakSet();
@@ -82,7 +82,8 @@ export class SessionStore extends expressSession.Store {
   }
 
   touch(id, object, callback) {
-    respond(callback, this.#touch(id, object));
+    // When express-session ends a held answer, `#finish` has just renewed its session.
+    respond(callback, this.#endingResponse ? Promise.resolve() : this.#touch(id, object));
   }
 
   destroy(id, callback) {
@@ -134,13 +135,12 @@ export class SessionStore extends expressSession.Store {
     noteDestroy(request.session, this.#calls.get(request));
   }
 
-  /** Returns a function that says whether express-session may still send the cookie that the request has come with. */
+  /** Returns a function that says whether express-session may still send the request's cookie, if the session has a given text. */
   #foreseeCookie(request) {
     const { res: response, sessionID: id } = request;
-    if (!this.#sessions.has(request.session)) return () => false;
+    const first = this.#sessions.get(request.session)?.text;
+    if (!first) return () => false;
 
-    const first = JSON.stringify(dataOf(request.session));
-    const isChanged = () => JSON.stringify(dataOf(request.session)) !== first;
     const isOpen = () => request.session && request.sessionID === id;
     const { writeHead } = response;
     let hasHead = false;
@@ -148,10 +148,13 @@ export class SessionStore extends expressSession.Store {
     response.writeHead = (...parts) => {
       writeHead.apply(response, parts);
       hasHead = true;
-      if (isOpen() && !isChanged()) this.#isRolling ||= String(response.getHeader("set-cookie")).includes(encodeURIComponent(id));
+
+      const hasCookie = String(response.getHeader("set-cookie")).includes(encodeURIComponent(id));
+      const isNews = !this.#isRolling && this.#isRolling !== hasCookie;
+      if (isNews && isOpen() && textOf(request.session) === first) this.#isRolling = hasCookie;
       return response;
     };
-    return () => !hasHead && isOpen() && (this.#isRolling !== false || (request.session.cookie.expires != null && isChanged()));
+    return (text) => !hasHead && isOpen() && (this.#isRolling !== false || (request.session.cookie.expires != null && text !== first));
   }
 
   /** Does what express-session would do after it has sent the head, so that its own call finds nothing left to write. */
@@ -160,7 +163,7 @@ export class SessionStore extends expressSession.Store {
     try {
       const failure = await firstFailureOf(this.#calls.get(request));
       if (failure) throw failure;
-      isStored = !request.session || !request.sessionID || (await this.#set(request.session.id, request.session, sendsCookie()));
+      isStored = !request.session || !request.sessionID || (await this.#set(request.session.id, request.session, sendsCookie));
     } finally {
       // express-session saves nothing for a request without an id, and sets no cookie.
       if (!isStored) request.sessionID = undefined;
@@ -181,14 +184,14 @@ export class SessionStore extends expressSession.Store {
   }
 
   async #get(id) {
-    const session = await this.#keys.load(id);
-    if (!session) return null;
+    const stored = await this.#keys.load(id);
+    if (!stored) return null;
 
-    const object = structuredClone(session.data);
+    const object = JSON.parse(stored.text);
     const { cookie } = object;
     if (typeof cookie?.originalMaxAge === "number") cookie.expires = new Date(Date.now() + cookie.originalMaxAge).toISOString();
 
-    this.#sessions.set(object, session);
+    this.#sessions.set(object, stored);
     return object;
   }
 
@@ -199,9 +202,9 @@ export class SessionStore extends expressSession.Store {
       return !hasData(object) || this.#create(id, object);
     }
 
-    const data = dataOf(object);
+    const text = textOf(object);
     const known = this.#sessions.get(object);
-    if (await this.#save(known?.id === id ? Object.assign(known, { data }) : { id, data }, object, sendsCookie)) return true;
+    if (await this.#save(known?.id === id ? known : { id }, text, object, sendsCookie?.(text))) return true;
 
     // A request that has outlived its session saves nothing. For other callers, `set` is documented to insert.
     return !known && !object.req && this.#create(id, object);
@@ -217,7 +220,7 @@ export class SessionStore extends expressSession.Store {
 
     const isVisitor = ["GET", "HEAD"].includes(object.req?.method) && !this.#logins.has(object);
     try {
-      this.#sessions.set(object, await this.#keys.create(dataOf(object), this.#ageOf(object), id, isVisitor));
+      this.#sessions.set(object, await this.#keys.create(id, textOf(object), this.#ageOf(object), isVisitor));
     } catch (error) {
       newId.isStored = false;
       // The logout has succeeded, even if a full map has no room for its farewell message.
@@ -228,9 +231,9 @@ export class SessionStore extends expressSession.Store {
   }
 
   /** Returns whether the session is still there. */
-  async #save(session, object, sendsCookie) {
+  async #save(stored, text, object, sendsCookie) {
     try {
-      await this.#keys.save(session, this.#ageOf(object), sendsCookie);
+      await this.#keys.save(stored, text, this.#ageOf(object), sendsCookie);
       return true;
     } catch (error) {
       if (error instanceof SessionEnded) return false;
@@ -240,11 +243,8 @@ export class SessionStore extends expressSession.Store {
 
   /** Keeps the stored data, apart from the cookie's attributes. */
   async #touch(id, object) {
-    const session = this.#sessions.get(object) ?? (await this.#keys.load(id));
-    if (!session) return;
-
-    session.data.cookie = dataOf(object).cookie;
-    await this.#save(session, object);
+    const stored = this.#sessions.get(object) ?? (await this.#keys.load(id));
+    if (stored?.text) await this.#save(stored, textOf({ ...JSON.parse(stored.text), cookie: object.cookie }), object);
   }
 
   async #logOut(id, wait) {
@@ -318,15 +318,15 @@ function hideCookieWhile(request, isHidden) {
 }
 
 function hasData(object) {
-  return Object.keys(dataOf(object ?? {})).some((name) => name !== "cookie");
+  return Object.entries(object ?? {}).some(([name, value]) => name !== "cookie" && JSON.stringify(value) !== undefined);
 }
 
 /** Leaves out what differs from one request to the next: the cookie's expiry, and the millisecond that its age loses at times. */
-function dataOf(object) {
-  const data = JSON.parse(JSON.stringify(object));
-  delete data.cookie?.expires;
-  if (data.cookie?.originalMaxAge) data.cookie.originalMaxAge = Math.round(data.cookie.originalMaxAge / 100) * 100;
-  return data;
+function textOf(object) {
+  const cookie = object.cookie && JSON.parse(JSON.stringify(object.cookie));
+  delete cookie?.expires;
+  if (cookie?.originalMaxAge) cookie.originalMaxAge = Math.round(cookie.originalMaxAge / 100) * 100;
+  return JSON.stringify({ ...object, cookie });
 }
 
 /** The callback runs outside the promise, so that what it throws is not taken for the store's failure. */

@@ -77,7 +77,7 @@ export interface SessionOptions {
   client?: Client;
   /** "sessions/" by default. */
   prefix?: string;
-  /** How long a session lasts with any number of saves: by default there is no such limit. */
+  /** The absolute timeout: how long a session lasts with any number of saves. By default there is none. */
   longest?: number;
 }
 
@@ -90,7 +90,7 @@ export interface Session<Data> {
 /** The session was logged out, or has expired, since it was loaded. */
 export class SessionEnded extends Error {}
 
-/** Sessions whose logouts stick. A session's `age` is how long it lasts without a save. */
+/** Sessions whose logouts stick. A session's `age` is its idle timeout: how long it lasts without a save. */
 export class Sessions<Data = any> {
   /** The secret signs the ids. Of a list, the first one signs, and all are accepted. */
   constructor(secret: Value | Value[], options?: SessionOptions);
@@ -102,7 +102,7 @@ export class Sessions<Data = any> {
   create(data: Data, age: number, options?: { isVisitor?: boolean }): Promise<Session<Data>>;
   /** Returns null if the id is unknown, logged out or expired. A new visitor's session becomes an ordinary one. */
   load(id: string | null | undefined): Promise<Session<Data> | null>;
-  /** Writes the session's data if it has changed, and renews its age. Throws SessionEnded if the session is gone. */
+  /** Writes the session's data if it has changed, and restarts its idle timeout. Throws SessionEnded if the session is gone. */
   save(session: Session<Data>, age: number): Promise<void>;
   /** Returns once no ready pod accepts the id, also if this pod does not know it. If it throws, keep the cookie, and repeat it. */
   logOut(id: string | null | undefined): Promise<void>;

@@ -1,8 +1,8 @@
 // How a session lies in the map: its keys, their values, and how long each lasts. Times are in milliseconds.
 //
-//     sessions/HASH      the marker, which is empty. A logout deletes it, and a save that may not know of that leaves it alone.
+//     sessions/HASH      the lease, which is empty. A logout deletes it, and a save that may not know of that leaves it alone.
 //     sessions/HASH/d    the data, as JSON. Each save rewrites it, and so renews its ttl.
-//     sessions/new/HASH  a new visitor's age in seconds, a space, and the data. It is empty once the cookie has returned.
+//     sessions/new/HASH  a new visitor's idle timeout in seconds, a space, and the data. It is empty once the cookie has returned.
 //
 // An ordinary session exists while the first two keys do. A new visitor has only the third.
 //
@@ -13,8 +13,8 @@ import { createHash } from "node:crypto";
 export const DAY_MS = 86_400_000;
 export const LONGEST_TTL_MS = 366 * DAY_MS;
 const VISITOR_TTL_MS = 30 * 60_000;
-// A marker lasts for this many ages, and is renewed once it has less than one left.
-const MARKER_AGES = 1.25;
+// A lease lasts for this many idle timeouts, and is renewed once it has less than one left.
+const LEASE_IDLE_TIMEOUTS = 1.25;
 
 // In characters of base64, for 132 bits.
 const HASH_LENGTH = 22;
@@ -28,7 +28,7 @@ export class Layout {
   }
 
   keysOf(hash) {
-    return { marker: this.prefix + hash, data: `${this.prefix}${hash}/d`, visitor: `${this.prefix}new/${hash}` };
+    return { lease: this.prefix + hash, data: `${this.prefix}${hash}/d`, visitor: `${this.prefix}new/${hash}` };
   }
 
   /** A Map of their contents, by hash. */
@@ -38,13 +38,13 @@ export class Layout {
     return new Map(candidates.map((hash) => [hash, sessionIn(found, this.keysOf(hash))]).filter(([, content]) => content));
   }
 
-  markerTtl(age) {
-    // No marker is renewed beside a dead node, so even that of a short session lasts a day.
-    return this.longest ?? Math.min(Math.max(MARKER_AGES * age, DAY_MS), LONGEST_TTL_MS);
+  leaseTtl(age) {
+    // No lease is renewed beside a dead node, so even that of a short session lasts a day.
+    return this.longest ?? Math.min(Math.max(LEASE_IDLE_TIMEOUTS * age, DAY_MS), LONGEST_TTL_MS);
   }
 
   visitorTtl(age) {
-    return Math.min(age, this.markerTtl(age), VISITOR_TTL_MS);
+    return Math.min(age, this.leaseTtl(age), VISITOR_TTL_MS);
   }
 }
 
@@ -53,14 +53,18 @@ export function hashOf(id) {
   return createHash("sha256").update(id).digest("base64url").slice(0, HASH_LENGTH);
 }
 
-export function sessionIn(found, keys) {
-  return ordinaryIn(found, keys) ?? visitorIn(found, keys);
+/** These keys show whether a session has ended. The data may be large. */
+export function withoutData(keys) {
+  return [keys.lease, keys.visitor];
 }
 
-export function ordinaryIn(found, keys) {
+export function sessionIn(found, keys) {
   const data = found.get(keys.data);
-  const hasMarker = found.get(keys.marker)?.text === "";
-  return hasMarker && data ? { text: data.text, age: data.ttl ?? 0 } : null;
+  return hasLease(found, keys) && data ? { text: data.text, age: data.ttl ?? 0 } : visitorIn(found, keys);
+}
+
+export function hasLease(found, keys) {
+  return found.get(keys.lease)?.value.length === 0;
 }
 
 export function visitorIn(found, keys) {
@@ -73,7 +77,7 @@ export function visitorIn(found, keys) {
 
 /** Most sessions have no third key, and the deletion of an absent key takes room. */
 export function keysToDelete(found, keys) {
-  return found.has(keys.visitor) ? Object.values(keys) : [keys.marker, keys.data];
+  return found.has(keys.visitor) ? Object.values(keys) : [keys.lease, keys.data];
 }
 
 export function visitorValue({ text, age }) {

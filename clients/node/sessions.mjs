@@ -4,11 +4,13 @@
 
 import { createHmac, randomBytes, timingSafeEqual } from "node:crypto";
 import { Client, HAS_TOMBSTONE, SidecarError, checked } from "./client.mjs";
-import { LONGEST_TTL_MS, Layout, hashOf, keysToDelete, ordinaryIn, sessionIn, visitorIn, visitorValue } from "./session-layout.mjs";
+import {
+  LONGEST_TTL_MS, Layout, hasLease, hashOf, keysToDelete, sessionIn, visitorIn, visitorValue, withoutData,
+} from "./session-layout.mjs";
 
 // Beside a dead pod, each login and save takes this long.
 export const WRITE_WAIT_MS = 1000;
-// Unchanged data is written again only once its expiry would move by this much, or by a tenth of its age.
+// Unchanged data is written again only once its expiry would move by this much, or by a tenth of the idle timeout.
 const RENEWAL_STEP_MS = 60_000;
 // A logout usually takes two deletions, and one more each time that another pod's write crosses it.
 const MAX_DELETIONS = 8;
@@ -25,12 +27,14 @@ export class SessionEnded extends Error {
   message = "the session was logged out, or has expired";
 }
 
-/** Sessions whose ids somebody else makes and signs. A session is an object with an `id` and its `data`. */
+/**
+ * Sessions whose ids somebody else makes and signs, and whose data somebody else turns into JSON.
+ *
+ * A `stored` session is what was loaded or saved last: its `id`, its `keys`, its `text`, and `expiresAt` on the monotonic clock.
+ */
 export class SessionKeys {
   #client;
   #layout;
-  // For each session, what was loaded or saved last: its text, and its expiry on the monotonic clock.
-  #stored = new WeakMap();
 
   constructor(options) {
     const { client = new Client(), prefix = "sessions/", longest } = checked(options, ["client", "prefix", "longest"]);
@@ -42,20 +46,19 @@ export class SessionKeys {
     this.#layout = new Layout(prefix, longest);
   }
 
-  /** Never pass an id that a client has had: that would undo its logout. */
-  async create(data, age, newId, isVisitor) {
-    const session = { id: newId, data };
-    const content = contentOf(data, age);
-    if (age <= 0) return session;
+  /** Returns the stored session. Never pass an id that a client has had: that would undo its logout. */
+  async create(newId, text, age, isVisitor) {
+    const content = contentOf(text, age);
+    if (age <= 0) return { id: newId };
 
     const keys = this.#layout.keysOf(hashOf(newId));
     if (isVisitor) await this.#writeVisitor(keys, content);
     else await this.#writeLogin(keys, content);
 
-    this.#stored.set(session, storedNow(content));
-    return session;
+    return storedNow(newId, keys, content);
   }
 
+  /** Returns the stored session, or null. */
   async load(id) {
     const keys = this.#layout.keysOf(hashOf(id));
     let found = await this.#read(keys);
@@ -67,41 +70,33 @@ export class SessionKeys {
     }
 
     const content = sessionIn(found, keys);
-    if (!content) return null;
-
-    const session = { id, data: JSON.parse(content.text) };
-    this.#stored.set(session, storedNow(content));
-    return session;
+    return content && storedNow(id, keys, content);
   }
 
-  /** Without `sendsCookie`, a save that has nothing to write does not look whether the session has ended. */
-  async save(session, age, sendsCookie) {
-    const content = contentOf(session.data, age);
+  /**
+   * Updates the stored session, of which the caller may know only the `id`. Without `sendsCookie`, a save that has nothing to write does
+   * not look whether the session has ended.
+   */
+  async save(stored, text, age, sendsCookie) {
+    const content = contentOf(text, age);
     if (age <= 0) {
-      await this.retire(session.id);
+      await this.retire(stored.id);
       return;
     }
 
-    const [before, wanted] = [this.#stored.get(session), storedNow(content)];
-    const isChanged = before?.text !== wanted.text;
-    const keys = this.#layout.keysOf(hashOf(session.id));
-    if (!isChanged && Math.abs(wanted.expiresAt - before.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) {
+    const keys = stored.keys ?? this.#layout.keysOf(hashOf(stored.id));
+    const wanted = storedNow(stored.id, keys, content);
+    const isChanged = stored.text !== wanted.text;
+    if (!isChanged && Math.abs(wanted.expiresAt - stored.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) {
       // The caller may send the cookie again, which would replace that of a login since.
-      if (sendsCookie && !sessionIn(await this.#read(keys), keys)) throw new SessionEnded();
+      if (sendsCookie && (await this.#hasEnded(keys))) throw new SessionEnded();
       return;
     }
 
-    if (isChanged) {
-      await this.#write(keys.data, content.text, content.age, "*").catch(tolerate(412));
-    } else {
-      // A mere renewal keeps what another request has saved.
-      const present = await this.#client.entry(keys.data);
-      if (present) await this.#write(keys.data, present.text, content.age, present.etag).catch(tolerate(412));
-    }
-
-    const found = await this.#read(keys);
-    if (ordinaryIn(found, keys)) {
-      await this.#renewMarkerIfDue(keys, found.get(keys.marker), content.age);
+    const isWritten = await this.#writeData(keys, content, isChanged).catch(tolerate(412));
+    const found = await (isWritten ? this.#client.entriesOf(withoutData(keys)) : this.#read(keys));
+    if (hasLease(found, keys) && (isWritten || found.has(keys.data))) {
+      await this.#renewLeaseIfDue(keys, found.get(keys.lease), content.age);
     } else if (!visitorIn(found, keys)) {
       // The write may have beaten the deletion of the data by a logout on another pod.
       await this.#client.delete(keys.data, { ifMatch: "*" }).catch(tolerate(412));
@@ -109,18 +104,18 @@ export class SessionKeys {
     } else if (isChanged) {
       await this.#writeVisitor(keys, content, found.get(keys.visitor).etag).catch(tolerate(412));
     }
-    this.#stored.set(session, wanted);
+    Object.assign(stored, wanted);
   }
 
   /** `isSigned` says that the hash is that of an id of ours, and so may cost room even if this pod does not know it. */
   async logOut(hash, { isSigned, wait }) {
     const keys = this.#layout.keysOf(hash);
-    const found = await this.#client.entriesOf([keys.marker, keys.visitor]);
+    const found = await this.#client.entriesOf(withoutData(keys));
     if (found.size > 0) {
       await this.#deleteUntilGone(keysToDelete(found, keys), wait);
     } else if (isSigned) {
       // A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
-      await this.#client.put(keys.marker, "ended", { ttl: LONGEST_TTL_MS }).catch(tolerate(507));
+      await this.#client.put(keys.lease, "ended", { ttl: LONGEST_TTL_MS }).catch(tolerate(507));
       await this.#deleteUntilGone(Object.values(keys), wait);
     }
   }
@@ -148,7 +143,7 @@ export class SessionKeys {
   }
 
   wasLoggedOut(id) {
-    return this.#client[HAS_TOMBSTONE](this.#layout.keysOf(hashOf(id)).marker);
+    return this.#client[HAS_TOMBSTONE](this.#layout.keysOf(hashOf(id)).lease);
   }
 
   async #logOutKnown(isWanted) {
@@ -173,15 +168,22 @@ export class SessionKeys {
   }
 
   async #writeLogin(keys, content) {
-    await this.#client.put(keys.marker, "", { ttl: this.#layout.markerTtl(content.age) }).catch(explainFullMap);
+    await this.#client.put(keys.lease, "", { ttl: this.#layout.leaseTtl(content.age) }).catch(explainFullMap);
 
-    // A pod that confirms the data also has the marker, since that is an earlier write of this pod.
+    // A pod that confirms the data also has the lease, since that is an earlier write of this pod.
     try {
       await this.#write(keys.data, content.text, content.age);
     } catch (error) {
-      if (error.status) await this.#client.delete(keys.marker);
+      if (error.status) await this.#client.delete(keys.lease);
       throw error;
     }
+  }
+
+  /** Returns whether it has written. A mere renewal keeps what another request has saved. */
+  async #writeData(keys, content, isChanged) {
+    const wanted = isChanged ? { text: content.text, etag: "*" } : await this.#client.entry(keys.data);
+    if (wanted) await this.#write(keys.data, wanted.text, content.age, wanted.etag);
+    return wanted !== null;
   }
 
   #writeVisitor(keys, content, ifMatch) {
@@ -190,30 +192,30 @@ export class SessionKeys {
 
   /** Several requests may do this at once, on several pods, while another one saves or logs out. */
   async #makeOrdinary(keys, visitor) {
-    // The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
-    const markerTtl = this.#layout.markerTtl(visitor.age);
-    await this.#client.put(keys.marker, "", { ttl: markerTtl });
+    // The lease comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
+    const leaseTtl = this.#layout.leaseTtl(visitor.age);
+    await this.#client.put(keys.lease, "", { ttl: leaseTtl });
     await this.#client.put(keys.data, visitor.text, { ttl: visitor.age, ifAbsent: true }).catch(tolerate(412));
 
     // This request must not save before all pods have the data, or one of them could copy the first data over that save.
-    await this.#write(keys.marker, "", markerTtl);
+    await this.#write(keys.lease, "", leaseTtl);
 
     // The key is emptied and not deleted, so its absence means that the session has ended. The writes above have then undone that.
     try {
       await this.#client.put(keys.visitor, "", { ttl: this.#layout.visitorTtl(visitor.age), ifMatch: "*" });
     } catch (error) {
       if (error.status !== 412) throw error;
-      await this.#client.deleteMany([keys.marker, keys.data]);
+      await this.#client.deleteMany([keys.lease, keys.data]);
     }
   }
 
-  async #renewMarkerIfDue(keys, marker, age) {
-    if (this.#layout.longest || (marker.ttl ?? 0) >= age) return;
+  async #renewLeaseIfDue(keys, lease, age) {
+    if (this.#layout.longest || (lease.ttl ?? 0) >= age) return;
 
     // A logout that any pod knows of arrives first, and fails the precondition. After a failure, a later save tries again.
     try {
       await this.#catchUp("all", WRITE_WAIT_MS);
-      await this.#client.put(keys.marker, "", { ttl: this.#layout.markerTtl(age), ifMatch: marker.etag });
+      await this.#client.put(keys.lease, "", { ttl: this.#layout.leaseTtl(age), ifMatch: lease.etag });
     } catch (error) {
       tolerate(412, 504, 507)(error);
     }
@@ -232,6 +234,11 @@ export class SessionKeys {
     await this.#client.delete(this.#layout.absentKey, { replicas, wait });
   }
 
+  async #hasEnded(keys) {
+    const found = await this.#client.entriesOf(withoutData(keys));
+    return !hasLease(found, keys) && !visitorIn(found, keys);
+  }
+
   #read(keys) {
     return this.#client.entriesOf(Object.values(keys));
   }
@@ -246,6 +253,8 @@ export class SessionKeys {
 export class Sessions {
   #secrets;
   #keys;
+  // By the session that the caller has.
+  #stored = new WeakMap();
 
   constructor(secret, options) {
     this.#secrets = [secret].flat();
@@ -256,15 +265,17 @@ export class Sessions {
   async create(data, age, options) {
     const { isVisitor } = checked(options, ["isVisitor"]);
     const id = signed(randomBytes(RANDOM_DIGITS / 2).toString("hex"), this.#secrets[0]);
-    return this.#keys.create(data, age, id, isVisitor);
+    return this.#sessionOf(await this.#keys.create(id, JSON.stringify(data), age, isVisitor), data);
   }
 
   async load(id) {
-    return this.#isSigned(id) ? this.#keys.load(id) : null;
+    const stored = this.#isSigned(id) ? await this.#keys.load(id) : null;
+    return stored && this.#sessionOf(stored, JSON.parse(stored.text));
   }
 
-  save(session, age) {
-    return this.#keys.save(session, age, true);
+  async save(session, age) {
+    if (this.#stored.get(session)?.id !== session.id) this.#stored.set(session, { id: session.id });
+    await this.#keys.save(this.#stored.get(session), JSON.stringify(session.data), age, true);
   }
 
   async logOut(id) {
@@ -283,6 +294,12 @@ export class Sessions {
     return this.#keys.logOutAll(isWanted);
   }
 
+  #sessionOf(stored, data) {
+    const session = { id: stored.id, data };
+    this.#stored.set(session, stored);
+    return session;
+  }
+
   #isSigned(id) {
     if (typeof id !== "string" || !/^[0-9a-f]+$/.test(id) || id.length !== RANDOM_DIGITS + SIGNATURE_DIGITS) return false;
 
@@ -295,13 +312,13 @@ function signed(randomPart, secret) {
   return randomPart + createHmac("sha256", secret).update(`session id ${randomPart}`).digest("hex").slice(0, SIGNATURE_DIGITS);
 }
 
-function contentOf(data, age) {
+function contentOf(text, age) {
   if (!Number.isFinite(age)) throw new TypeError("the age of a session must be a number of milliseconds");
-  return { text: JSON.stringify(data), age: Math.min(age, LONGEST_TTL_MS) };
+  return { text, age: Math.min(age, LONGEST_TTL_MS) };
 }
 
-function storedNow({ text, age }) {
-  return { text, expiresAt: performance.now() + age };
+function storedNow(id, keys, { text, age }) {
+  return { id, keys, text, expiresAt: performance.now() + age };
 }
 
 /** For `catch`: lets any error pass but a response with one of these statuses. */

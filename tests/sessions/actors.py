@@ -129,9 +129,9 @@ class Shop:
         return Browser(cookie).do(self, "/cart")
 
     def keys_of_login(self):
-        """The marker and the data of the only session."""
-        marker, data = sorted(key for key in self.entries() if "/new/" not in key)
-        return marker, data
+        """The lease and the data of the only session."""
+        lease, data = sorted(key for key in self.entries() if "/new/" not in key)
+        return lease, data
 
     def ttls_of_login(self):
         """In seconds."""

@@ -18,22 +18,22 @@ Mutation = collections.namedtuple("Mutation", ["rule", "test", "failure", "edits
 REFUSAL = "accepted == []"
 
 MUTATIONS = [
-    Mutation("the marker", test_logins.test_a_save_across_a_partition_undoes_no_logout, REFUSAL, [
-        ("Flask", PYTHON_LAYOUT, "if has_marker and data", "if data"),
-        ("Express", NODE_LAYOUT, "hasMarker && data", "data"),
-        ("gorilla", GO_LAYOUT, "!hasMarker || !hasData", "!hasMarker && false || !hasData"),
+    Mutation("the lease", test_logins.test_a_save_across_a_partition_undoes_no_logout, REFUSAL, [
+        ("Flask", PYTHON_LAYOUT, "return keys.lease in found and not found[keys.lease].value", "return True"),
+        ("Express", NODE_LAYOUT, "found.get(keys.lease)?.value.length === 0", "true"),
+        ("gorilla", GO_LAYOUT, 'isPresent && lease.Value == ""', 'true || isPresent && lease.Value == ""'),
     ]),
     Mutation("the word `ended`", test_logins.test_a_logout_holds_where_a_busy_pod_lacks_the_session, REFUSAL, [
-        ("Flask", PYTHON, 'self._client.put(keys.marker, "ended", ttl=LONGEST_TTL)', "pass"),
-        ("Express", NODE, 'await this.#client.put(keys.marker, "ended"', 'if (false) await this.#client.put(keys.marker, "ended"'),
-        ("gorilla", GO, 's.Client.Put(ctx, keys.marker, "ended"', 's.Client.Put(ctx, "elsewhere", "ended"'),
+        ("Flask", PYTHON, 'self._client.put(keys.lease, "ended", ttl=LONGEST_TTL)', "pass"),
+        ("Express", NODE, 'await this.#client.put(keys.lease, "ended"', 'if (false) await this.#client.put(keys.lease, "ended"'),
+        ("gorilla", GO, 's.Client.Put(ctx, keys.lease, "ended"', 's.Client.Put(ctx, "elsewhere", "ended"'),
     ]),
-    Mutation("catching up before a renewal", test_renewals.test_a_marker_that_is_due_undoes_no_logout_across_a_partition, REFUSAL, [
+    Mutation("catching up before a renewal", test_renewals.test_a_lease_that_is_due_undoes_no_logout_across_a_partition, REFUSAL, [
         ("Flask", PYTHON, 'self._catch_up("all", wait=_WRITE_WAIT_S)', "pass"),
         ("Express", NODE, 'await this.#catchUp("all", WRITE_WAIT_MS);', ""),
         ("gorilla", GO, 'err := s.catchUp(ctx, "all", writeWait)', "var err error"),
     ]),
-    Mutation("the fetch in catching up", test_renewals.test_a_full_pod_renews_no_marker, "< HOUR", [
+    Mutation("the fetch in catching up", test_renewals.test_a_full_pod_renews_no_lease, "< HOUR", [
         ("Flask", PYTHON, "self._client.delete(self._layout.absent_key,", "self._client.delete_prefix(self._layout.absent_key,"),
         ("Express", NODE, "delete(this.#layout.absentKey,", "deletePrefix(this.#layout.absentKey,"),
         ("gorilla", GO, "Delete(ctx, s.absentKey(),", "DeletePrefix(ctx, s.absentKey(),"),
@@ -43,21 +43,21 @@ MUTATIONS = [
         ("Express", NODE, "wait })) === 0", "wait })) >= 0"),
         ("gorilla", GO, "|| count == 0", "|| count >= 0"),
     ]),
-    Mutation("the renewal", test_renewals.test_an_active_user_outlasts_the_marker, "== [5, 4]", [
-        ("Flask", PYTHON, "(marker.ttl or 0) >= age", "True"),
-        ("Express", NODE, "(marker.ttl ?? 0) >= age", "true"),
-        ("gorilla", GO, "marker.TTL >= age", "true"),
+    Mutation("the renewal", test_renewals.test_an_active_user_outlasts_the_lease, "== [5, 4]", [
+        ("Flask", PYTHON, "(lease.ttl or 0) >= age", "True"),
+        ("Express", NODE, "(lease.ttl ?? 0) >= age", "true"),
+        ("gorilla", GO, "lease.TTL >= age", "true"),
     ]),
     Mutation("the visitor's key", test_visitors.test_a_visitor_has_one_short_key_until_the_cookie_returns, "== [(True, 1)] * 4", [
         ("Django", DJANGO, "is_visitor=is_visitor", "is_visitor=False"),
         ("Flask", FLASK, "is_visitor=is_visitor", "is_visitor=False"),
-        ("Express", EXPRESS, "id, isVisitor)", "id, false)"),
+        ("Express", EXPRESS, "(object), isVisitor)", "(object), false)"),
         ("gorilla", GORILLA, "s.Sessions.CreateVisitor", "s.Sessions.Create"),
     ]),
     Mutation("the first return's wait", test_visitors.test_a_first_return_on_each_pod_loses_no_write, '== ["scarf"] * 2', [
-        ("Flask", PYTHON, 'self._write(keys.marker, "", marker_ttl)', "pass"),
-        ("Express", NODE, 'await this.#write(keys.marker, "", markerTtl);', ""),
-        ("gorilla", GO, 's.write(ctx, keys.marker, "", markerTTL, "")', "error(nil)"),
+        ("Flask", PYTHON, 'self._write(keys.lease, "", lease_ttl)', "pass"),
+        ("Express", NODE, 'await this.#write(keys.lease, "", leaseTtl);', ""),
+        ("gorilla", GO, 's.write(ctx, keys.lease, "", leaseTTL, "")', "error(nil)"),
     ]),
     Mutation("the first return's condition", test_visitors.test_a_first_return_that_stalls_loses_no_write, '== ["scarf"] * 2', [
         ("Flask", PYTHON, "if_absent=True", "if_absent=False"),
@@ -65,9 +65,9 @@ MUTATIONS = [
         ("gorilla", GO, "IfAbsent: true", "IfAbsent: false"),
     ]),
     Mutation("the first return's last step", test_visitors.test_a_first_return_that_stalls_undoes_no_logout, '== ["", ""]', [
-        ("Flask", PYTHON, "self._client.delete_many([keys.marker, keys.data])", "pass"),
-        ("Express", NODE, "await this.#client.deleteMany([keys.marker, keys.data]);", ""),
-        ("gorilla", GO, "DeleteMany(ctx, []string{keys.marker, keys.data}, nil)", "DeleteMany(ctx, nil, nil)"),
+        ("Flask", PYTHON, "self._client.delete_many([keys.lease, keys.data])", "pass"),
+        ("Express", NODE, "await this.#client.deleteMany([keys.lease, keys.data]);", ""),
+        ("gorilla", GO, "DeleteMany(ctx, []string{keys.lease, keys.data}, nil)", "DeleteMany(ctx, nil, nil)"),
     ]),
     Mutation("catching up before a search", test_searches.test_logging_out_everywhere_first_catches_up, '== (b"1", "")', [
         ("Flask", PYTHON, 'self._catch_up("ready")', "pass"),
@@ -76,7 +76,7 @@ MUTATIONS = [
     ]),
     Mutation("the check for changes", test_logins.test_a_request_that_changes_nothing_overwrites_nothing, '"hat", "scarf")', [
         ("Flask", FLASK, " - _FRAMEWORKS_KEYS", ""),
-        ("Express", NODE, "before?.text !== wanted.text", "true"),
+        ("Express", NODE, "stored.text !== wanted.text", "true"),
         ("gorilla", GORILLA, "unchanged != nil", "false"),
     ]),
     Mutation("the held answer", test_frameworks.test_a_save_that_fails_replaces_the_answer, "== (500, None, True)", [
@@ -86,9 +86,9 @@ MUTATIONS = [
         ("Express", EXPRESS, "if (isHidden())", "if (false)"),
     ]),
     Mutation("the read before a cookie", test_logins.test_a_request_from_before_a_login_does_not_undo_it, '"Set-Cookie"] is None', [
-        ("Flask", PYTHON, "not session_in(self._client.entries_of(keys), keys)", "False"),
+        ("Flask", PYTHON, "not has_lease(found, keys) and not visitor_in(found, keys)", "False"),
         ("Express", NODE, "sendsCookie && ", "false && "),
-        ("gorilla", GO, "sessionIn(found, keys) == nil", "len(found) < 0"),
+        ("gorilla", GO, "!hasLease(found, keys) && visitorIn", "false && visitorIn"),
     ]),
     Mutation("tolerating a timeout", test_logins.test_a_timeout_fails_no_request_that_changes_nothing, "400 == 200", [
         ("Django", DJANGO, "not session.has_timed_out()", "True"),

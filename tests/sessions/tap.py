@@ -22,6 +22,7 @@ class Tap:
         self.sidecar = sidecar
         self.actions = []
         self.methods = []
+        self.bytes_read = 0
         tap = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -44,6 +45,7 @@ class Tap:
             action()
 
         response = self.sidecar.request(handler.command, with_longest_wait(handler.path), body, passed_on(handler.headers))
+        self.bytes_read += len(response.body)
         handler.send_response_only(response.status)
         for name, value in (passed_on(response.headers) | {"Content-Length": len(response.body)}).items():
             handler.send_header(name, value)

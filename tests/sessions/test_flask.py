@@ -1,11 +1,15 @@
 """What only the store for Flask does: telling logins and logouts from what a request has done to its session."""
 
+import datetime
+import uuid
+
 import flask
 import flask_login
 import pytest
 from flask import session
 from harness import ROOT
 from harness.pages import inline_code
+from markupsafe import Markup
 
 with pytest.MonkeyPatch.context() as patch:
     patch.syspath_prepend(ROOT / "clients/python")
@@ -56,6 +60,17 @@ def test_without_flask_login_no_key_is_guessed():
 
 def test_an_application_without_logins_names_no_key():
     assert Application(user_keys=[]).assign(None, cart="hat")
+
+
+TAGGED = [(1, 2), b"\xff", Markup("<b>"), uuid.UUID(int=7), datetime.datetime(2027, 1, 1, tzinfo=datetime.UTC), {" t": [1, 2]}]
+PLAIN = ['" t"', {" t": 1, "more": 2}, [1.5, True, None], {}]
+
+
+@pytest.mark.parametrize("value", [*TAGGED, *PLAIN], ids=repr)
+def test_a_value_keeps_its_type_at_any_depth(value):
+    shop = Application(user_keys=[])
+    for cart in [value, [1, {"article": [value]}]]:
+        assert shop.read(shop.assign(None, cart=cart), "cart") == repr(cart)
 
 
 def test_a_login_that_sets_a_whole_dict_asks_for_its_member():

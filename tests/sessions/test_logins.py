@@ -106,10 +106,10 @@ def test_no_renewal_outlasts_the_absolute_timeout(stage):
 def test_a_timeout_fails_no_request_that_changes_nothing(stage):
     shop = stage.one_shop(AGE=str(HOUR), LONGEST="5")
     browser = log_in(shop)
-    marker, _ = shop.keys_of_login()
+    lease, _ = shop.keys_of_login()
     reader = stage.begin(browser, shop, "/cart?gate=gate")
 
-    until("the session ends", lambda: marker not in shop.entries(), poll_secs=0.2)
+    until("the session ends", lambda: lease not in shop.entries(), poll_secs=0.2)
     shop.sidecar.put("gate", "open")
     assert reader.result().status == 200
     assert_refused({browser.cookie} - {None}, shop)
@@ -210,6 +210,20 @@ def test_an_unchanged_session_is_read_again_only_for_a_cookie(stage):
         assert shop.tap.methods == ["GET"] * (2 if has_cookie else 1)
 
 
+@for_stores(*ONE_OF_EACH)
+def test_a_request_fetches_the_data_once(stage):
+    [sidecar] = stage.sidecars(1)
+    shop = Shop(stage, sidecar, Tap(stage, sidecar), AGE=str(HOUR))
+    browser = log_in(shop)
+    cart_bytes = 3000
+    browser.do(shop, "/save?cart=" + "a" * cart_bytes)
+
+    for page in ["/save?cart=" + "b" * cart_bytes, "/me"]:
+        shop.tap.bytes_read = 0
+        browser.do(shop, page)
+        assert cart_bytes < shop.tap.bytes_read < 2 * cart_bytes, page
+
+
 def test_the_next_request_may_go_to_the_other_pod(stage):
     shops = stage.two_shops()
     for here, there in [shops, shops[::-1]] * 3:
@@ -302,10 +316,10 @@ def test_all_stores_have_one_layout(stage):
     shop = stage.one_shop(AGE=str(HOUR))
     browser = log_in(shop)
 
-    [(marker_key, marker), (data_key, data)] = sorted(shop.entries().items())
-    assert re.fullmatch(r"sessions/[\w-]{22}", marker_key) and data_key == marker_key + "/d", marker_key
-    assert marker_key[-22:] not in browser.cookie and browser.cookie not in data["value"]
-    assert (marker["value"], type(json.loads(data["value"]))) == ("", dict)
+    [(lease_key, lease), (data_key, data)] = sorted(shop.entries().items())
+    assert re.fullmatch(r"sessions/[\w-]{22}", lease_key) and data_key == lease_key + "/d", lease_key
+    assert lease_key[-22:] not in browser.cookie and browser.cookie not in data["value"]
+    assert (lease["value"], type(json.loads(data["value"]))) == ("", dict)
     assert [round(ttl / HOUR) for ttl in shop.ttls_of_login()] == [24, 1]
 
     # Flask-Login and Express may add to a new session in its second request.
@@ -316,7 +330,7 @@ def test_all_stores_have_one_layout(stage):
     assert shop.entries()[data_key]["version"] == version
 
     browser.do(shop, "/save?cart=scarf")
-    assert shop.entries()[marker_key]["version"] == marker["version"]
+    assert shop.entries()[lease_key]["version"] == lease["version"]
 
 
 def test_a_remember_me_lasts(stage):

@@ -130,21 +130,21 @@ def test_the_manual_has_the_room_that_sessions_take(stage):
         return shop.sidecar.stat("storeBytes") - before
 
     login_bytes = bytes_of(lambda: log_in(shop))
-    marker_secs, data_secs = shop.ttls_of_login()
-    marker_bytes = bytes_of(lambda: shop.sidecar.put("x" * len(shop.keys_of_login()[0]), "", "ttl=1h"))
+    lease_secs, data_secs = shop.ttls_of_login()
+    lease_bytes = bytes_of(lambda: shop.sidecar.put("x" * len(shop.keys_of_login()[0]), "", "ttl=1h"))
 
     # With its name, this is as long as a token of Flask-WTF.
     crawler_bytes = round(bytes_of(lambda: Browser().do(shop, "/visit?cart=" + "x" * 46)), -1)
     [crawler_secs] = [entry["ttlMs"] / 1000 for key, entry in shop.entries().items() if "/new/" in key]
 
-    def login_byte_days(marker_secs, data_secs):
-        return (marker_bytes * marker_secs + (login_bytes - marker_bytes) * data_secs) / DAY
+    def login_byte_days(lease_secs, data_secs):
+        return (lease_bytes * lease_secs + (login_bytes - lease_bytes) * data_secs) / DAY
 
     page = " ".join((ROOT / "docs/RECIPES.md").read_text().split())
     assert f"A login takes {login_bytes} bytes, and a crawler's request about {crawler_bytes} bytes" in page, (login_bytes, crawler_bytes)
     assert f"logins a day that last {round(data_secs / DAY)} days | or 8 hours" in page
 
-    loads = [login_byte_days(marker_secs, data_secs), login_byte_days(DAY, 8 * HOUR), crawler_bytes * crawler_secs]
+    loads = [login_byte_days(lease_secs, data_secs), login_byte_days(DAY, 8 * HOUR), crawler_bytes * crawler_secs]
     for mebibytes in [8, 24, 56]:
         row = " | ".join([f"{mebibytes} MiB", *(rounded_down(mebibytes * 2**20 / load) for load in loads)])
         assert f"| {row} |" in page, row

@@ -13,6 +13,7 @@ import (
 
 type history struct {
 	loaded     *sidecar.Session
+	encoded    document
 	hasChanged bool
 }
 
@@ -40,8 +41,8 @@ func (unsavedStore) Save(*http.Request, http.ResponseWriter, *sessions.Session) 
 	return nil
 }
 
-func noteLoaded(r *http.Request, session *sessions.Session, loaded *sidecar.Session) {
-	histories(r)[session] = &history{loaded: loaded}
+func noteLoaded(r *http.Request, session *sessions.Session, loaded *sidecar.Session, encoded document) {
+	histories(r)[session] = &history{loaded: loaded, encoded: encoded}
 }
 
 // loadedIfUnchanged stays nil after the first change. A map shows no assignment, and a socket may assign what it has saved before.
@@ -52,7 +53,7 @@ func loadedIfUnchanged(r *http.Request, session *sessions.Session, wanted conten
 	}
 
 	// gob writes a map in a random order, so the bytes would not show that nothing has changed.
-	first, err := decode(past.loaded.Data)
+	first, err := past.encoded.content()
 	past.hasChanged = past.hasChanged || err != nil || !reflect.DeepEqual(first, wanted)
 	if past.hasChanged {
 		return nil

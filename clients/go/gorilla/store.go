@@ -27,9 +27,9 @@ var uncancelled = context.Background()
 type Store struct {
 	// Options are the defaults for each session's cookie. Over plain HTTP, set Secure to false.
 	Options *sessions.Options
-	// Age is how long an idle session lasts if its cookie has no MaxAge, since a server cannot see the browser close.
+	// Age is the idle timeout of a session whose cookie has no MaxAge, since a server cannot see the browser close.
 	Age time.Duration
-	// Sessions has the client, the prefix and the longest life.
+	// Sessions has the client, the prefix and the absolute timeout.
 	Sessions *sidecar.Sessions
 }
 
@@ -53,7 +53,7 @@ func (s *Store) Find(isWanted func(values map[any]any) bool) ([]map[any]any, err
 
 	var wanted []map[any]any
 	for _, text := range found {
-		data, _ := decode(text) // byValues has decoded it before.
+		data, _, _ := decode(text) // byValues has decoded it before.
 		wanted = append(wanted, data.values)
 	}
 	return wanted, err
@@ -67,7 +67,7 @@ func (s *Store) LogOutAll(isWanted func(values map[any]any) bool) (count int, er
 // byValues skips data that cannot be decoded, which logs nobody in.
 func byValues(isWanted func(values map[any]any) bool) func(json.RawMessage) bool {
 	return func(text json.RawMessage) bool {
-		data, err := decode(text)
+		data, _, err := decode(text)
 		return err == nil && isWanted(data.values)
 	}
 }
@@ -94,7 +94,7 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	}
 
 	// As in gorilla's own stores, data that cannot be decoded is an error, and the next Save starts anew.
-	data, err := decode(loaded.Data)
+	data, encoded, err := decode(loaded.Data)
 	if err != nil || data.name != name {
 		return session, err
 	}
@@ -103,7 +103,7 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	if data.maxAge != nil {
 		session.Options.MaxAge = *data.maxAge
 	}
-	noteLoaded(r, session, loaded)
+	noteLoaded(r, session, loaded, encoded)
 	return session, nil
 }
 

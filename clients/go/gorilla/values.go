@@ -48,12 +48,18 @@ func encode(data content) ([]byte, error) {
 	return json.Marshal(encoded)
 }
 
-func decode(text []byte) (content, error) {
+// decode also returns the document, from which a second copy of the content is cheap.
+func decode(text []byte) (content, document, error) {
 	var encoded document
 	if err := json.Unmarshal(text, &encoded); err != nil {
-		return content{}, err
+		return content{}, document{}, err
 	}
 
+	data, err := encoded.content()
+	return data, encoded, err
+}
+
+func (encoded document) content() (content, error) {
 	values := map[any]any{}
 	if encoded.Typed != nil {
 		if err := gob.NewDecoder(bytes.NewReader(encoded.Typed)).Decode(&values); err != nil {

@@ -1,8 +1,8 @@
 """How a session lies in the map: its keys, their values, and how long each lasts. Times are in seconds.
 
-    sessions/HASH      the marker, which is empty. A logout deletes it, and a save that may not know of that leaves it alone.
+    sessions/HASH      the lease, which is empty. A logout deletes it, and a save that may not know of that leaves it alone.
     sessions/HASH/d    the data, as JSON. Each save rewrites it, and so renews its ttl.
-    sessions/new/HASH  a new visitor's age, a space, and the data. It is empty once the cookie has returned.
+    sessions/new/HASH  a new visitor's idle timeout, a space, and the data. It is empty once the cookie has returned.
 
 An ordinary session exists while the first two keys do. A new visitor has only the third.
 """
@@ -19,17 +19,21 @@ from .client import Entry
 _DAY = 86_400
 LONGEST_TTL = 366 * _DAY
 _VISITOR_TTL = 30 * 60
-# A marker lasts for this many ages, and is renewed once it has less than one left.
-_MARKER_AGES = 1.25
+# A lease lasts for this many idle timeouts, and is renewed once it has less than one left.
+_LEASE_IDLE_TIMEOUTS = 1.25
 
 # In characters of base64, for 132 bits.
 _HASH_LENGTH = 22
 
 
 class Keys(NamedTuple):
-    marker: str
+    lease: str
     data: str
     visitor: str
+
+    def without_data(self) -> list[str]:
+        """These show whether a session has ended. The data may be large."""
+        return [self.lease, self.visitor]
 
 
 class Content(NamedTuple):
@@ -56,25 +60,24 @@ class Layout:
         candidates = (self._keys_of_hash(key[-_HASH_LENGTH:]) for key in found)
         return {keys: content for keys in candidates if (content := session_in(found, keys))}
 
-    def marker_ttl(self, age: float) -> float:
-        # No marker is renewed beside a dead node, so even that of a short session lasts a day.
-        return self.longest or min(max(_MARKER_AGES * age, _DAY), LONGEST_TTL)
+    def lease_ttl(self, age: float) -> float:
+        # No lease is renewed beside a dead node, so even that of a short session lasts a day.
+        return self.longest or min(max(_LEASE_IDLE_TIMEOUTS * age, _DAY), LONGEST_TTL)
 
     def visitor_ttl(self, age: float) -> float:
-        return min(age, self.marker_ttl(age), _VISITOR_TTL)
+        return min(age, self.lease_ttl(age), _VISITOR_TTL)
 
     def _keys_of_hash(self, hashed: str) -> Keys:
         return Keys(self.prefix + hashed, f"{self.prefix}{hashed}/d", f"{self.prefix}new/{hashed}")
 
 
 def session_in(found: dict[str, Entry], keys: Keys) -> Content | None:
-    return ordinary_in(found, keys) or visitor_in(found, keys)
+    data = found.get(keys.data)
+    return Content(data.text, data.ttl or 0) if has_lease(found, keys) and data else visitor_in(found, keys)
 
 
-def ordinary_in(found: dict[str, Entry], keys: Keys) -> Content | None:
-    marker, data = found.get(keys.marker), found.get(keys.data)
-    has_marker = marker is not None and not marker.value
-    return Content(data.text, data.ttl or 0) if has_marker and data else None
+def has_lease(found: dict[str, Entry], keys: Keys) -> bool:
+    return keys.lease in found and not found[keys.lease].value
 
 
 def visitor_in(found: dict[str, Entry], keys: Keys) -> Content | None:
@@ -88,7 +91,7 @@ def visitor_in(found: dict[str, Entry], keys: Keys) -> Content | None:
 
 def keys_to_delete(found: dict[str, Entry], keys: Keys) -> list[str]:
     """Most sessions have no third key, and the deletion of an absent key takes room."""
-    return list(keys) if keys.visitor in found else [keys.marker, keys.data]
+    return list(keys) if keys.visitor in found else [keys.lease, keys.data]
 
 
 def visitor_value(content: Content) -> str:

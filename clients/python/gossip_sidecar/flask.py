@@ -20,7 +20,29 @@ from .sessions import Session, SessionEnded, Sessions
 _FLASK_LOGINS_KEY = "_user_id"
 # Flask and Flask-Login may assign these in each request, and such a request must overwrite nothing.
 _FRAMEWORKS_KEYS = {"_permanent", _FLASK_LOGINS_KEY, "_fresh", "_id", "_remember", "_remember_seconds"}
+_JSON_SCALARS = {str, int, float, bool, type(None)}
 _NAME_THE_KEY = 'name what the login sets, as in SessionInterface(user_keys=["user_id"]), or ["user.sub"] for a member of a dict'
+
+
+class _Serializer:
+    """Flask's own tags tuples, dates and the like. Its search for those takes far longer than the JSON, and few sessions have any."""
+
+    def dumps(self, data: Any, /) -> str:
+        return flask.json.dumps(data, separators=(",", ":")) if _needs_no_tag(data) else session_json_serializer.dumps(data)
+
+    def loads(self, text: str, /) -> Any:
+        may_have_tag = any(f'"{tag}"' in text for tag in session_json_serializer.tags)
+        return session_json_serializer.loads(text) if may_have_tag else flask.json.loads(text)
+
+
+def _needs_no_tag(value: Any) -> bool:
+    """Subclasses do not count, since Markup is one of str."""
+    if type(value) is dict:
+        looks_like_tag = len(value) == 1 and next(iter(value)) in session_json_serializer.tags
+        return not looks_like_tag and _needs_no_tag(list(value.values()))
+    if type(value) is list:
+        return _JSON_SCALARS.issuperset(map(type, value)) or all(map(_needs_no_tag, value))
+    return type(value) in _JSON_SCALARS
 
 
 class _Change(enum.Enum):
@@ -100,7 +122,7 @@ class SessionInterface(flask.sessions.SessionInterface):
 
         Flask-Login needs none, and an application without logins passes an empty list. The other options are those of `Sessions`.
         """
-        self._sessions = Sessions(_secrets, client, prefix=prefix, longest=longest, serializer=session_json_serializer)
+        self._sessions = Sessions(_secrets, client, prefix=prefix, longest=longest, serializer=_Serializer())
         self._needs_flask_login = user_keys is None
         self._user_keys = (user_keys,) if isinstance(user_keys, str) else tuple(user_keys or [])
 

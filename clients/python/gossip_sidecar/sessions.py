@@ -15,14 +15,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, Protocol, Union
 
-from ._session_layout import LONGEST_TTL, Content, Keys, Layout, keys_to_delete, ordinary_in, session_in, visitor_in, visitor_value
+from ._session_layout import LONGEST_TTL, Content, Keys, Layout, has_lease, keys_to_delete, session_in, visitor_in, visitor_value
 from .client import Client, Entry, SidecarError
 
 Secrets = Union[str, bytes, Sequence[Union[str, bytes]]]
 
 # Beside a dead pod, each login and save takes this long.
 _WRITE_WAIT_S = 1
-# Unchanged data is written again only once its expiry would move by this much, or by a tenth of its age.
+# Unchanged data is written again only once its expiry would move by this much, or by a tenth of the idle timeout.
 _RENEWAL_STEP_S = 60
 # A logout usually takes two deletions, and one more each time that another pod's write crosses it.
 _MAX_DELETIONS = 8
@@ -68,11 +68,11 @@ class Session:
     data: Any
     _stored: _Stored | None = field(default=None, repr=False, compare=False)
     # On the monotonic clock, as it was when the session was loaded.
-    _marker_expires_at: float = field(default=math.inf, repr=False, compare=False)
+    _lease_expires_at: float = field(default=math.inf, repr=False, compare=False)
 
     def has_timed_out(self) -> bool:
         """Whether time alone explains the end of this session. The second allows for the time that loading took."""
-        return time.monotonic() > self._marker_expires_at - 1
+        return time.monotonic() > self._lease_expires_at - 1
 
     def replace_data(self, data: Any, *, was_assigned: bool) -> None:
         """After an assignment, the next save writes even unchanged data, since another request may have changed the stored one."""
@@ -82,13 +82,13 @@ class Session:
 
 
 class Sessions:
-    """Times are in seconds. A session's `age` is how long it lasts without a save. Any failure raises SidecarError."""
+    """Times are in seconds. A session's `age` is its idle timeout: how long it lasts without a save. Any failure raises SidecarError."""
 
     def __init__(self, secret: Secrets | Callable[[], Secrets], client: Client | None = None, *, prefix: str = "sessions/",
                  longest: float | None = None, serializer: Serializer | None = None) -> None:
         """`secret` signs the ids. Of a list, the first one signs, and all are accepted.
 
-        `longest` is how long a session lasts with any number of saves: by default there is no such limit.
+        `longest` is the absolute timeout: how long a session lasts with any number of saves. By default there is none.
         """
         if not secret:
             raise ValueError("the secret is empty")
@@ -139,11 +139,11 @@ class Sessions:
         if not content:
             return None
 
-        marker_ttl = (found[keys.marker].ttl or 0) if keys.marker in found else math.inf
-        return Session(session_id, self._serializer.loads(content.text), _stored_now(content), time.monotonic() + marker_ttl)
+        lease_ttl = (found[keys.lease].ttl or 0) if keys.lease in found else math.inf
+        return Session(session_id, self._serializer.loads(content.text), _stored_now(content), time.monotonic() + lease_ttl)
 
     def save(self, session: Session, age: float) -> None:
-        """Writes the session's data if it has changed, and renews its age. Raises SessionEnded if the session is gone."""
+        """Writes the session's data if it has changed, and restarts its idle timeout. Raises SessionEnded if the session is gone."""
         if age <= 0:
             self.retire(session.id)
             return
@@ -154,20 +154,15 @@ class Sessions:
         keys = self._layout.keys_of_id(session.id)
         if before and not is_changed and abs(wanted.expires_at - before.expires_at) < min(_RENEWAL_STEP_S, age / 10):
             # The caller may send the cookie again, which would replace that of a login since.
-            if not session_in(self._client.entries_of(keys), keys):
+            found = self._client.entries_of(keys.without_data())
+            if not has_lease(found, keys) and not visitor_in(found, keys):
                 raise SessionEnded
             return
 
-        with _tolerating(412):
-            if is_changed:
-                self._write(keys.data, content.text, content.age, if_match="*")
-            elif present := self._client.entry(keys.data):
-                # A mere renewal keeps what another request has saved.
-                self._write(keys.data, present.text, content.age, if_match=present.etag)
-
-        found = self._client.entries_of(keys)
-        if ordinary_in(found, keys):
-            self._renew_marker_if_due(keys, found[keys.marker], content.age)
+        is_written = self._write_data(keys, content, is_changed=is_changed)
+        found = self._client.entries_of(keys.without_data() if is_written else keys)
+        if has_lease(found, keys) and (is_written or keys.data in found):
+            self._renew_lease_if_due(keys, found[keys.lease], content.age)
         elif not visitor_in(found, keys):
             # The write may have beaten the deletion of the data by a logout on another pod.
             with _tolerating(412):
@@ -184,13 +179,13 @@ class Sessions:
             return
 
         keys = self._layout.keys_of_id(session_id)
-        found = self._client.entries_of([keys.marker, keys.visitor])
+        found = self._client.entries_of(keys.without_data())
         if found:
             self._delete_until_gone(keys_to_delete(found, keys))
         elif self._is_signed(session_id):
             # A pod that is cut off may have the session, and a busy map forgets the deletion of an absent key.
             with _tolerating(507):
-                self._client.put(keys.marker, "ended", ttl=LONGEST_TTL)
+                self._client.put(keys.lease, "ended", ttl=LONGEST_TTL)
             self._delete_until_gone(keys)
 
     def retire(self, session_id: str) -> bool:
@@ -227,29 +222,41 @@ class Sessions:
 
     def _write_login(self, keys: Keys, content: Content) -> None:
         with _explaining_full_map():
-            self._client.put(keys.marker, "", ttl=self._layout.marker_ttl(content.age))
+            self._client.put(keys.lease, "", ttl=self._layout.lease_ttl(content.age))
 
-        # A pod that confirms the data also has the marker, since that is an earlier write of this pod.
+        # A pod that confirms the data also has the lease, since that is an earlier write of this pod.
         try:
             self._write(keys.data, content.text, content.age)
         except SidecarError as error:
             if error.status:
-                self._client.delete(keys.marker)
+                self._client.delete(keys.lease)
             raise
+
+    def _write_data(self, keys: Keys, content: Content, *, is_changed: bool) -> bool:
+        """Returns False if the data is gone, or another request has crossed a renewal."""
+        with _tolerating(412):
+            if is_changed:
+                self._write(keys.data, content.text, content.age, if_match="*")
+                return True
+            if present := self._client.entry(keys.data):
+                # A mere renewal keeps what another request has saved.
+                self._write(keys.data, present.text, content.age, if_match=present.etag)
+                return True
+        return False
 
     def _write_visitor(self, keys: Keys, content: Content, if_match: str | None = None) -> None:
         self._write(keys.visitor, visitor_value(content), self._layout.visitor_ttl(content.age), if_match=if_match)
 
     def _make_ordinary(self, keys: Keys, visitor: Content) -> None:
         """Several requests may do this at once, on several pods, while another one saves or logs out."""
-        # The marker comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
-        marker_ttl = self._layout.marker_ttl(visitor.age)
-        self._client.put(keys.marker, "", ttl=marker_ttl)
+        # The lease comes first. If only the data fitted into a full map, it would later hide what the visitor has saved since.
+        lease_ttl = self._layout.lease_ttl(visitor.age)
+        self._client.put(keys.lease, "", ttl=lease_ttl)
         with _tolerating(412):
             self._client.put(keys.data, visitor.text, ttl=visitor.age, if_absent=True)
 
         # This request must not save before all pods have the data, or one of them could copy the first data over that save.
-        self._write(keys.marker, "", marker_ttl)
+        self._write(keys.lease, "", lease_ttl)
 
         # The key is emptied and not deleted, so its absence means that the session has ended. The writes above have then undone that.
         try:
@@ -257,16 +264,16 @@ class Sessions:
         except SidecarError as error:
             if error.status != 412:
                 raise
-            self._client.delete_many([keys.marker, keys.data])
+            self._client.delete_many([keys.lease, keys.data])
 
-    def _renew_marker_if_due(self, keys: Keys, marker: Entry, age: float) -> None:
-        if self._layout.longest or (marker.ttl or 0) >= age:
+    def _renew_lease_if_due(self, keys: Keys, lease: Entry, age: float) -> None:
+        if self._layout.longest or (lease.ttl or 0) >= age:
             return
 
         # A logout that any pod knows of arrives first, and fails the precondition. After a failure, a later save tries again.
         with _tolerating(412, 504, 507):
             self._catch_up("all", wait=_WRITE_WAIT_S)
-            self._client.put(keys.marker, "", ttl=self._layout.marker_ttl(age), if_match=marker.etag)
+            self._client.put(keys.lease, "", ttl=self._layout.lease_ttl(age), if_match=lease.etag)
 
     def _delete_until_gone(self, names: Sequence[str]) -> None:
         """A write on another pod can cross a deletion, and win. The next deletion fetches that write, and counts it."""
