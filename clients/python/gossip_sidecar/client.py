@@ -40,8 +40,6 @@ _CATCH_UP_S = 3
 # The sidecar closes idle connections after 75 s, and a write must not race that.
 _MAX_IDLE_S = 30
 _MAX_IDLE_CONNECTIONS = 64
-_MAX_HEADERS = 100
-_MAX_LINE_BYTES = 65_536
 
 _FORGOTTEN_DELETION = (
     "the map has no room to remember the deletion of an absent key, which can return from a backup or a node that is off"
@@ -571,7 +569,7 @@ class _Transport:
                   **options: Any) -> _Response:
         try:
             response = self._send(connection, method, path, **options)
-            body = response.read()
+            body = _body_of(response)
         except BaseException:
             connection.close()
             raise
@@ -602,42 +600,9 @@ class _Transport:
             raise SidecarError(None, f"no answer from the sidecar at {self.address}: {error}") from error
 
 
-class _QuickResponse(HTTPResponse):
-    """http.client reads the headers with its parser for e-mail, which takes a third of a request's processor time."""
-
-    def begin(self) -> None:
-        status_line = re.match(r"HTTP/1\.([01]) (\d{3})", self._next_line())
-        if not status_line:
-            raise HTTPException("the answer is not HTTP")
-        self.status = int(status_line[2])
-
-        self.headers = HTTPMessage()
-        while line := self._next_line():
-            if len(self.headers) == _MAX_HEADERS:
-                raise HTTPException("the answer has too many headers")
-            name, _, value = line.partition(":")
-            self.headers.set_raw(name, value.strip())
-
-        # With these, the base class reads the body.
-        self.chunked = self.headers.get("Transfer-Encoding", "").lower() == "chunked"
-        self.chunk_left = None
-        length = "0" if self.status == 204 else self.headers.get("Content-Length", "")
-        self.length = int(length) if length.isdecimal() and not self.chunked else None
-
-        ends_with_connection = self.length is None and not self.chunked
-        self.will_close = ends_with_connection or status_line[1] == "0" or "close" in self.headers.get("Connection", "").lower()
-
-    def _next_line(self) -> str:
-        line = self.fp.readline(_MAX_LINE_BYTES)
-        if not line.endswith(b"\n"):
-            raise RemoteDisconnected("the connection has ended, or a line is too long")
-        return line.decode("latin-1").rstrip()
-
-
 class _Connection(HTTPConnection):
     """Unlike urllib, http.client uses no proxy from the environment."""
 
-    response_class: type[HTTPResponse] = _QuickResponse
     sock: Any = None
     idle_since = 0.0
 
@@ -693,7 +658,7 @@ class _UnsharedReader(io.RawIOBase):
         super().close()
 
 
-class _FeedResponse(_QuickResponse):
+class _FeedResponse(HTTPResponse):
     def __init__(self, sock: socket.socket, **options: Any) -> None:
         super().__init__(sock, **options)
         self.fp.close()
@@ -719,6 +684,14 @@ def _take_usable(idle: deque[_Connection]) -> _Connection | None:
             connection.close()
         return connection
     return None
+
+
+def _body_of(response: HTTPResponse) -> bytes:
+    """http.client takes an answer that ends amid its headers for an empty one that ends with its connection."""
+    body = response.read()
+    if not body and response.status != 204 and not any(name in response.headers for name in ("Content-Length", "Transfer-Encoding")):
+        raise RemoteDisconnected("the answer has ended early")
+    return body
 
 
 def _refusal(status: int, body: bytes) -> SidecarError:
