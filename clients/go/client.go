@@ -8,6 +8,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -38,6 +39,8 @@ const (
 	// The sidecar closes idle connections after 75 s, and a write must not race that.
 	idleTimeout        = 30 * time.Second
 	maxIdleConnections = 64
+	// An answer's Content-Length is believed up to here.
+	maxPreallocation = 1 << 20
 
 	byteOrderMark = "\ufeff"
 	// Is sent in place of a token that no header can hold. The sidecar answers 401, which names the cause and ends a live copy's Wait.
@@ -743,8 +746,13 @@ func (c *Client) do(ctx context.Context, r request) (http.Header, []byte, error)
 	}
 	defer stream.Close()
 
-	body, err := io.ReadAll(stream)
-	return header, body, err
+	// io.ReadAll would copy a long body a dozen times while it grows.
+	var body bytes.Buffer
+	if length, _ := strconv.Atoi(header.Get("Content-Length")); 0 < length && length <= maxPreallocation {
+		body.Grow(length + bytes.MinRead)
+	}
+	_, err = body.ReadFrom(stream)
+	return header, body.Bytes(), err
 }
 
 func (c *Client) readJSON(ctx context.Context, path string, into any) (http.Header, error) {
@@ -802,7 +810,7 @@ func (c *Client) events(ctx context.Context, prefix string, visit func(name stri
 // record is a key in the sidecar's JSON. One that is gone has no value.
 type record struct {
 	Key        string
-	Value      *jsonValue
+	Value      any // A string, or {"base64": …} if it is not text. A type with UnmarshalJSON would be parsed twice.
 	Version    string
 	ModifiedMs *int64
 	TTLMs      int64
@@ -810,24 +818,17 @@ type record struct {
 }
 
 func (r record) entry() *Entry {
-	if r.Value == nil {
+	etag := `"` + r.Version + `"`
+	switch value := r.Value.(type) {
+	case string:
+		return &Entry{Value: value, ETag: etag}
+	case map[string]any:
+		encoded, _ := value["base64"].(string)
+		decoded, _ := base64.StdEncoding.DecodeString(encoded) // The sidecar has encoded it.
+		return &Entry{Value: string(decoded), ETag: etag}
+	default:
 		return nil
 	}
-	return &Entry{Value: string(*r.Value), ETag: `"` + r.Version + `"`}
-}
-
-// jsonValue is sent as a string, or as {"base64": …} if it is not text.
-type jsonValue string
-
-func (v *jsonValue) UnmarshalJSON(text []byte) error {
-	if bytes.HasPrefix(text, []byte(`"`)) {
-		return json.Unmarshal(text, (*string)(v))
-	}
-
-	var binary struct{ Base64 []byte }
-	err := json.Unmarshal(text, &binary)
-	*v = jsonValue(binary.Base64)
-	return err
 }
 
 // The minute since 1970 in which a forgotten deletion was last logged. Junk logouts must not flood the log.

@@ -3,10 +3,9 @@
 // `Client` reads and writes keys, and `Client.follow` returns a `LiveCopy` of a prefix. Times are in milliseconds.
 
 import dns from "node:dns";
-import { once } from "node:events";
 import http from "node:http";
-import { buffer } from "node:stream/consumers";
 import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
+import { urlToHttpOptions } from "node:url";
 import { inspect } from "node:util";
 
 export const DEFAULT_ADDRESS = "http://localhost:4747";
@@ -26,6 +25,8 @@ const WARN_EVERY_MS = 60_000;
 
 // Is sent in place of a token that no header can hold. The sidecar answers 401, which names the cause and ends a live copy's `wait`.
 const MALFORMED_TOKEN = "a malformed token";
+
+const UTF_8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 // Names a method of `Client` that only this package calls.
 export const HAS_TOMBSTONE = Symbol("hasTombstone");
@@ -50,7 +51,7 @@ export class Entry {
 
   /** Throws unless the value is UTF-8. */
   get text() {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(this.value);
+    return UTF_8.decode(this.value);
   }
 }
 
@@ -426,6 +427,8 @@ const agent = new http.Agent({
 /** HTTP to one sidecar. It uses node:http, since fetch cannot reach a Unix socket, and would resolve a key such as "..". */
 class Transport {
   #address;
+  // The address, as options of a request.
+  #destination;
   #token;
   #timeout;
   // What precedes each path. If the address has a path, this is null until the first request has found the API.
@@ -438,6 +441,7 @@ class Transport {
     if (token && typeof token !== "string") throw new TypeError("the token must be a string; the options come after it");
 
     this.#address = address;
+    this.#destination = destinationOf(address);
     this.#token = firstToken(token || "");
     this.#timeout = timeout;
     this.#basePath = pathOfAddress(address) ? null : "";
@@ -506,7 +510,7 @@ class Transport {
   async #exchange(method, path, options) {
     try {
       const response = await this.#open(method, path, options);
-      return { status: response.statusCode, headers: response.headers, body: await buffer(response) };
+      return { status: response.statusCode, headers: response.headers, body: await bodyOf(response) };
     } catch (error) {
       throw this.#explain(error);
     }
@@ -517,41 +521,54 @@ class Transport {
     // the event loop looks at all connections.
     if (method !== "GET") await nextTurn().then(nextTurn);
 
-    const response = await this.#send(body, {
+    const response = await send(body, {
       method,
       path: `${path}?${queryText({ ...query, wait: duration(wait) })}`,
       headers: withoutNull({ ...headers, Authorization: this.#token ? `Bearer ${this.#token}` : null }),
       timeout: (wait ?? 0) + this.#timeout,
       agent,
       signal,
+      ...this.#destination,
     });
     if (response.statusCode < 300 || (mayBeAbsent && response.statusCode === 404)) return response;
 
-    const reason = await buffer(response);
+    const reason = await bodyOf(response);
     throw new SidecarError(response.statusCode, reason.toString().trim());
-  }
-
-  async #send(body, options) {
-    const isSocket = this.#address.startsWith("/");
-    const request = isSocket ? http.request({ ...options, socketPath: this.#address }) : http.request(this.#address, options);
-    request.on("timeout", () => request.destroy(new Error(`timed out after ${options.timeout} ms`)));
-    request.on("error", () => {}); // Errors surface in once(), or while the response is read.
-
-    try {
-      const [response] = await once(request.end(body), "response");
-      return response;
-    } catch (error) {
-      // The sidecar may have closed a kept connection at this very moment. But a write may also have arrived.
-      const wasClosed = request.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code);
-      if (wasClosed && options.method === "GET") return this.#send(body, options);
-      throw error;
-    }
   }
 
   #explain(error) {
     if (error instanceof SidecarError) return error;
     return new SidecarError(null, `no answer from the sidecar at ${this.#address}: ${error.message || error.code}`, { cause: error });
   }
+}
+
+/** Resolves to the response, once its head is there. A later error surfaces while the response is read. */
+function send(body, options) {
+  return new Promise((resolve, reject) => {
+    const request = http.request(options, (response) => {
+      request.off("error", retryOrReject).on("error", () => {});
+      resolve(response);
+    });
+    request.on("timeout", () => request.destroy(new Error(`timed out after ${options.timeout} ms`)));
+
+    function retryOrReject(error) {
+      // The sidecar may have closed a kept connection at this very moment. But a write may also have arrived.
+      const wasClosed = request.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code);
+      if (wasClosed && options.method === "GET") resolve(send(body, options));
+      else reject(error);
+    }
+    request.on("error", retryOrReject).end(body);
+  });
+}
+
+/** `buffer` of node:stream/consumers goes through a Blob, which costs as much as the rest of the request. */
+function bodyOf(response) {
+  return new Promise((resolve, reject) => {
+    const chunks = [];
+    response.on("data", (chunk) => chunks.push(chunk));
+    response.on("end", () => resolve(Buffer.concat(chunks)));
+    response.on("error", reject);
+  });
 }
 
 async function* linesOf(stream) {
@@ -563,6 +580,13 @@ async function* linesOf(stream) {
     unfinished = lines.pop();
     yield* lines;
   }
+}
+
+function destinationOf(address) {
+  if (address.startsWith("/")) return { socketPath: address };
+
+  const { hostname, port, auth } = urlToHttpOptions(new URL(address));
+  return { hostname, port, auth };
 }
 
 function pathOfAddress(address) {
@@ -612,8 +636,13 @@ function pathOfKey(key) {
 
 /** A list repeats its parameter. */
 function queryText(query) {
-  const pairs = Object.entries(withoutNull(query)).flatMap(([name, values]) => [values].flat().map((value) => [name, value]));
-  return String(new URLSearchParams(pairs));
+  const parameters = new URLSearchParams();
+  for (const [name, values] of Object.entries(query)) {
+    for (const value of Array.isArray(values) ? values : [values]) {
+      if (value != null) parameters.append(name, value);
+    }
+  }
+  return String(parameters);
 }
 
 function pairsOf(values) {
@@ -645,7 +674,11 @@ function duration(ms) {
 }
 
 function withoutNull(fields) {
-  return Object.fromEntries(Object.entries(fields).filter(([, value]) => value != null));
+  const present = {};
+  for (const [name, value] of Object.entries(fields)) {
+    if (value != null) present[name] = value;
+  }
+  return present;
 }
 
 function entryOf({ value, version }) {
