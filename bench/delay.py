@@ -1,13 +1,14 @@
-"""Hosts that are far apart. Their packets pass through this process, since not every kernel has netem."""
+"""Hosts that are far apart. Their packets pass through a process of ours, since not every kernel has netem."""
 
 import collections
 import contextlib
 import fcntl
+import multiprocessing
 import os
+import pathlib
 import select
 import socket
 import struct
-import threading
 import time
 
 from network import Host
@@ -25,11 +26,11 @@ def distant_hosts(stack: contextlib.ExitStack, count: int, one_way_s: float) -> 
     hosts = [Host(stack, f"198.18.{subnet}.{index + 1}") for index in range(count)]
     devices = {socket.inet_aton(host.address): open_tunnel(stack, host) for host in hosts}
 
-    should_stop = threading.Event()
-    thread = threading.Thread(target=pass_packets, args=[devices, one_way_s, should_stop])
-    thread.start()
-    stack.callback(thread.join)
-    stack.callback(should_stop.set)
+    # A thread would have to wait for the interpreter's lock, which is longer than the shortest delay.
+    process = multiprocessing.get_context("fork").Process(target=pass_packets, args=[devices, one_way_s], daemon=True)
+    process.start()
+    stack.callback(process.join)
+    stack.callback(process.kill)
     return hosts
 
 
@@ -43,11 +44,13 @@ def open_tunnel(stack: contextlib.ExitStack, host: Host) -> int:
     return device
 
 
-def pass_packets(devices: dict[bytes, int], one_way_s: float, should_stop: threading.Event) -> None:
+def pass_packets(devices: dict[bytes, int], one_way_s: float) -> None:
     """`devices` has the tunnel of each host by its address."""
+    pathlib.Path("/proc/self/timerslack_ns").write_text("1")
+
     on_their_way: collections.deque[tuple[float, bytes]] = collections.deque()
-    while not should_stop.is_set():
-        timeout = max(0, on_their_way[0][0] - time.monotonic()) if on_their_way else 0.1
+    while True:
+        timeout = max(0, on_their_way[0][0] - time.monotonic()) if on_their_way else None
         for device in select.select(devices.values(), [], [], timeout)[0]:
             on_their_way.append((time.monotonic() + one_way_s, os.read(device, MAX_PACKET_BYTES)))
 

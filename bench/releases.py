@@ -9,7 +9,7 @@ import tempfile
 
 from systems import REPO
 
-NAMED_IN = REPO / "tests/released/run.sh"
+NAMED_IN = REPO / "tests/released/last-release.sh"
 # Not target/released: the binaries that the tests keep there are barely optimised.
 CACHE = REPO / "target/released-static"
 

@@ -69,6 +69,25 @@ class Report:
                  for samples in self.select(pattern).values()]
         return f"| {label} | {' | '.join(cells)} |\n" if cells else ""
 
+    def beside_redis(self, distance: str, measure: str) -> str:
+        """The table of the section `sessions`: each cell has the ratios with one request at a time and with 32. Then the worst of them."""
+        ratios = {figure: statistics.median(samples["sidecar"]) / statistics.median(samples["Redis"])
+                  for figure, samples in self.select(f"^{distance}, .*, {measure}, µs").items() if "anonymous" not in figure}
+        if not ratios:
+            return ""
+
+        def cell(subject: str, activity: str, size: str) -> str:
+            return "/".join(f"{ratio:.1f}" for figure, ratio in ratios.items() if re.search(f"{subject}, ({activity}), {size}", figure))
+
+        lines = ["| | read | save | login | read, 20 kB | save, 20 kB | login, 20 kB |", "|---" * 7 + "|"]
+        for subject in ["Django", "Flask", "Express", "gorilla", "Python", "Node", "Go"]:
+            cells = [cell(subject, activity, size) for size in ["100 B", "20 kB"] for activity in ["read|get", "save|put", "login"]]
+            lines.append(f"| {subject} | {' | '.join(cells)} |")
+
+        worst = max(ratios, key=ratios.__getitem__)
+        _, *case, _, _ = worst.split(", ")
+        return "\n".join(lines) + f"\n\nThe worst is {ratios[worst]:.1f}: {', '.join(case)}.\n"
+
     def figure(self, label, unit, pattern):
         """A row of two columns, for a figure that has no rival."""
         return "".join(f"| {label} | {number(statistics.median(samples['sidecar']))} {unit} |\n"

@@ -77,8 +77,12 @@ def cpu_ns(process):
 
 def cpu_s(process):
     """The CPU time of all its threads, former ones included. It can be read until the process has been waited for."""
+    return cpu_s_of_pid(process.pid)
+
+
+def cpu_s_of_pid(pid: int) -> float:
     # Linux derives the id of a process's CPU clock from its pid.
-    return time.clock_gettime(~process.pid << 3 | 2)
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 class Connection:
