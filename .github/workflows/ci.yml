@@ -19,17 +19,17 @@ jobs:
           # The last release is built from its commit.
           fetch-depth: 0
           persist-credentials: false
-      # A release never changes, and tests/released/run.sh builds it if it is missing.
+      # A release never changes, and tests/released/last-release.sh builds it if it is missing.
       - uses: actions/cache@v6
         with:
           path: target/released
-          key: released-bookworm-${{ hashFiles('tests/released/run.sh') }}
+          key: released-bookworm-${{ hashFiles('tests/released/last-release.sh') }}
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # Without the released commit, .ci/run would leave its tests out, and pass.
-      - run: tests/released/run.sh --check
+      - run: tests/released/last-release.sh --check
       - run: rustup component add rustfmt clippy
       # The runner's engine cannot see this container's files. Without its socket, .ci/run starts one that can.
       - run: umount /var/run/docker.sock
@@ -80,7 +80,7 @@ jobs:
           init-shell: none
       - run: .ci/install node npm
       - run: npm install --prefix /tmp/real express express-session passport
-      - run: ./test.sh sessions 'Express|Passport'
+      - run: ./test.sh sessions 'Express or Passport'
 
   # What the README promises a newcomer. Outside a container, a job runs as an ordinary user.
   oldest-rust:

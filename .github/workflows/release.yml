@@ -28,7 +28,7 @@ jobs:
         with:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/install helm skopeo gh curl qemu-arm-static python-frameworks npm
+      - run: .ci/install helm skopeo gh curl qemu-arm-static python npm
       - run: .ci/release
       - run: .ci/publish "$GITHUB_REF_NAME" "ghcr.io/$GITHUB_REPOSITORY_OWNER"
         env:

@@ -66,11 +66,10 @@ unmet_need() {
 
 # --- steps --------------------------------------------------------------------------------------------------------------
 
-# counts LOG: prints "PASSED FAILED SKIPPED", summed over the verdicts in a log, or nothing if there are none.
-# cargo's verdict is "test result: ok. N passed; N failed; …", a script's "NAME: N passed, N failed[, N skipped]".
+# counts LOG: prints "PASSED FAILED SKIPPED" from the closing lines of cargo, pytest and the smoke tests, or nothing if there are none.
 counts() {
-    sed -nE 's/^(test result: [a-zA-Z]+\.|[a-z-]+:) ([0-9]+) passed[;,] ([0-9]+) failed(, ([0-9]+) skipped)?.*/\2 \3 \5/p' "$1" |
-        awk '{ p += $1; f += $2; s += $3 } END { if (NR) print p, f, s + 0 }'
+    grep -aE '^test result: |^=+ [0-9]+ .* in [0-9.]+s|^[a-z-]+: [0-9]+ passed, ' "$1" | grep -oE '[0-9]+ (passed|failed|error|skipped)' |
+        awk '{ n[$2] += $1 } END { if (NR) print n["passed"] + 0, n["failed"] + n["error"], n["skipped"] + 0 }'
 }
 
 # record RESULT NAME SECONDS TEXT PASSED FAILED SKIPPED
@@ -93,18 +92,6 @@ part() {
     has_failed_part=true
 }
 
-# part_with TOOLS COMMAND...: a part that is skipped if one of these tools is missing.
-part_with() {
-    local tool
-    for tool in $1; do
-        is_missing "$tool" || continue
-        echo "skipped - ${*:2}: $tool is not installed"
-        echo "part: 0 passed, 0 failed, 1 skipped"
-        return
-    done
-    part "${@:2}"
-}
-
 # perform NAME [ARGUMENT]...: fails if the step's function or one of its parts does.
 perform() (
     has_failed_part=false
@@ -124,11 +111,11 @@ keep_saying_alive() {
 # summarise_failure LOG NAME [ARGUMENT]...
 summarise_failure() {
     echo "=== from $1"
-    grep -aE -A 12 '^not ok|FAILED|panicked at|^error' "$1" | tail -n 60
+    grep -aE -A 12 '^not ok|FAILED|^ERROR|panicked at|^error' "$1" | tail -n 60
     echo "To repeat the step: ${FULL_SIZE:+FULL_SIZE=$FULL_SIZE }SEED=$SEED ./test.sh ${*:2}"
 }
 
-# run_step NAME [ARGUMENT]...: a step that prints no verdict counts as one test.
+# run_step NAME [ARGUMENT]...: a step that prints no counts is one test, unless its arguments were to pick some.
 run_step() {
     local name=$1 log=$logs/$1.log began=$SECONDS reason status p f s
     reason=$(unmet_need "$name")
@@ -149,7 +136,7 @@ run_step() {
         leave_out "$name"
         return
     fi
-    read -r p f s < <(counts "$log") || p=$((status == 0)) f=0 s=0
+    read -r p f s < <(counts "$log") || p=$((status == 0 && $# == 1)) f=0 s=0
     if [ "$f" -eq 0 ] && ((status != 0 || p + s == 0)); then
         echo "error: after $p tests: $(explain $status)" >>"$log"
         f=1
@@ -159,7 +146,7 @@ run_step() {
         touch "$results/$name.ok"
     else
         result=FAILED
-        $is_verbose || grep -avE '^ok |\.\.\. ok$' "$log" | tail -n 300
+        $is_verbose || grep -avE '^ok |\.\.\. ok$| PASSED |^tests/[^ ]*::|^$' "$log" | tail -n 300
         summarise_failure "$log" "$@" >>"$results/failures"
     fi
     record $result "$name" $((SECONDS - began)) "$p passed, $f failed, $s skipped" "$p" "$f" "$s"

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Counted checks and requests to nodes, for the shell tests. To be sourced. Sets:
-#   passed, failed, skipped   counts, which `verdict` prints
+# Counted checks and requests to nodes, for the smoke tests. To be sourced. Sets:
+#   passed, failed            counts, which `verdict` prints
 #   url[NODE]                 the HTTP endpoint of a node
 #   hang_limit                the seconds after which a wait fails: HANG_LIMIT [120s]
 #   scratch                   a folder; the script that sources this removes it
@@ -12,7 +12,6 @@ export LC_ALL=C
 declare -A url
 passed=0
 failed=0
-skipped=0
 scratch=$(mktemp -d)
 hang_limit=${HANG_LIMIT:-120s}
 hang_limit=${hang_limit%s}
@@ -30,16 +29,9 @@ check() {
     fi
 }
 
-skip() {
-    skipped=$((skipped + 1))
-    echo "skipped - $1"
-}
-
 # verdict NAME: prints the counts as the last line and ends the script.
 verdict() {
-    local line="$1: $passed passed, $failed failed"
-    [ $skipped -eq 0 ] || line+=", $skipped skipped"
-    echo "$line"
+    echo "$1: $passed passed, $failed failed"
     [ $failed -eq 0 ]
     exit
 }

@@ -8,7 +8,7 @@ isolate() {
     for name in $(compgen -e); do
         case $name in
         PATH | LD_LIBRARY_PATH | PWD | TMPDIR | DOCKER_HOST) ;;
-        CI | SEED | HANG_LIMIT | SCENARIOS | RUST_BACKTRACE) ;;
+        CI | SEED | HANG_LIMIT | RUST_BACKTRACE) ;;
         # Bash refuses to unset its options, and a name in lower case may be the script's own by now.
         SHELLOPTS | BASHOPTS | [[:lower:]]*) export -n "${name?}" ;;
         *) unset "$name" ;;

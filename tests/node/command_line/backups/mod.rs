@@ -1,4 +1,4 @@
-//! `backup FOLDER` and `restore FOLDER`. tests/manifests/backup_jobs.py runs them as Jobs.
+//! `backup FOLDER` and `restore FOLDER`. tests/manifests/test_backup_jobs.py runs them as Jobs.
 
 mod rotation;
 mod losses;
