@@ -9,13 +9,32 @@ from harness import BINARY, BUILD_ENVIRONMENT
 
 from .sidecar import run, unpack
 
-# These begin first, so that the short tests fill the gaps, and no long one is left for the end.
-LONGEST_FIRST = ["test_own_scripts", "test_sessions", "test_roll", "test_deletions", "test_refused", "test_push", "test_manifests"]
+# Parts of the ids of long tests. These begin first, so that the short ones fill the gaps. A worker takes its next test while it still runs
+# one, so the list begins with those that end soonest: the remaining scripts of the release queue behind them.
+FIRST = [
+    # These mostly wait.
+    "test_roll.py",
+    "test_deletions.py",
+    "test_refused.py",
+    "same_effect[READY_TIMEOUT]",
+    "same_effect[MY_POD_IP]",
+    # These compute.
+    "test_overlays[overlays]",
+    "test_overlays[backup]",
+    "test_overlays[sites]",
+    "test_backup_jobs",
+    "test_applications_with_new_session_stores",
+    "test_programs_with_new_clients",
+    "test_example_clients",
+    "test_own_scripts.py",
+]
 
 
 def pytest_collection_modifyitems(items):
-    ranks = {Path(__file__).with_name(f"{name}.py"): rank for rank, name in enumerate(LONGEST_FIRST)}
-    items.sort(key=lambda item: ranks.get(item.path, len(ranks)))
+    def rank(item):
+        return next((number for number, part in enumerate(FIRST) if part in item.nodeid), len(FIRST))
+
+    items.sort(key=rank)
 
 
 @dataclass
