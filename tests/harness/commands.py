@@ -2,7 +2,7 @@
 
 import subprocess
 
-from . import HANG_LIMIT_SECS
+from . import BUILD_ENVIRONMENT, HANG_LIMIT_SECS, ROOT
 
 
 def attempt(*command, text=True, **options):
@@ -18,3 +18,14 @@ def output_of(done):
 def run(*command, **options):
     """The output of a command that must succeed."""
     return output_of(attempt(*command, **options))
+
+
+def attempt_tool(*command, cwd=ROOT, **variables):
+    """Runs a compiler or a linter. It has the user's home and proxy, and no time limit, since it may run at the lowest priority."""
+    environment = BUILD_ENVIRONMENT | variables
+    return subprocess.run(command, cwd=cwd, env=environment, capture_output=True, text=True, check=False)
+
+
+def run_tool(*command, **options):
+    """The output of such a tool, which must succeed."""
+    return output_of(attempt_tool(*command, **options))

@@ -4,9 +4,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from harness.commands import run_tool
 
 from .folders import GO, JAVASCRIPT, STRICT_PYTHON
-from .tools import run_tool
 
 # Debian's packages are made for GOPATH.
 DEBIANS_GOPATH = Path("/usr/share/gocode")

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 from harness import ROOT
-
-from .tools import run_tool
+from harness.commands import run_tool
 
 Crate = collections.namedtuple("Crate", ["name", "version", "licence"])
 

@@ -5,8 +5,7 @@ import shutil
 
 import pytest
 from harness import TARGET
-
-from .tools import attempt_tool, run_tool
+from harness.commands import attempt_tool, run_tool
 
 IMPURE = {
     "socket": 'std::net::TcpStream::connect("127.0.0.1:1").is_ok()',
@@ -54,7 +53,8 @@ def complaints():
     with (COPY / "src/core/mod.rs").open("a") as core:
         core.write("pub mod planted;\n")
 
-    return attempt_tool("cargo", "clippy", "--quiet", "--locked", "--lib", "--message-format=short", cwd=COPY).stderr
+    options = ["--quiet", "--locked", "--lib", "--message-format=short", "--target-dir", TARGET]
+    return attempt_tool("cargo", "clippy", *options, cwd=COPY).stderr
 
 
 @pytest.mark.parametrize("name", IMPURE)

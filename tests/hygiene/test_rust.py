@@ -3,8 +3,7 @@
 import re
 
 from harness import ROOT, TARGET
-
-from .tools import run_tool
+from harness.commands import run_tool
 
 CLIPPY = ["cargo", "clippy", "--locked", "--all-targets"]
 DOCUMENT = ["cargo", "doc", "--quiet", "--lib", "--no-deps", "--locked"]

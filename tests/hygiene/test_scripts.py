@@ -5,9 +5,9 @@ import sys
 
 import pytest
 from harness import ROOT
+from harness.commands import attempt_tool, run_tool
 
 from .folders import STRICT_PYTHON
-from .tools import attempt_tool, run_tool
 
 
 def project_files():

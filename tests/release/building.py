@@ -1,11 +1,10 @@
 """Builds a release, and names its files."""
 
 import shutil
-import subprocess
 import tomllib
 
-from harness import BUILD_ENVIRONMENT, ROOT
-from harness.commands import output_of
+from harness import ROOT
+from harness.commands import run_tool
 
 ARCHITECTURES = ["amd64", "arm64", "armv7"]
 
@@ -14,12 +13,7 @@ SIDECAR = f"gossip-sidecar-{VERSION}"
 MINIMAL = f"gossip-sidecar-minimal-{VERSION}"
 
 
-def build(*command, cwd=ROOT, **variables):
-    """The output of a command that must succeed. It has the user's home and proxy, and no time limit."""
-    return output_of(subprocess.run(command, cwd=cwd, env=BUILD_ENVIRONMENT | variables, capture_output=True, text=True, check=False))
-
-
 def build_release(folder, *architectures, **variables):
     """Copies the release to this folder, where the next build does not replace it."""
-    build(ROOT / ".ci/release", *architectures, **variables)
+    run_tool(ROOT / ".ci/release", *architectures, **variables)
     return shutil.copytree(ROOT / f"target/release-{VERSION}", folder, dirs_exist_ok=True)

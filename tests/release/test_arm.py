@@ -8,10 +8,10 @@ import time
 
 import pytest
 from harness import ROOT
-from harness.commands import run
+from harness.commands import run, run_tool
 from harness.sidecar import new_ip
 
-from .building import SIDECAR, build
+from .building import SIDECAR
 
 EMULATORS = {"arm64": "qemu-aarch64-static", "armv7": "qemu-arm-static"}
 
@@ -25,7 +25,7 @@ def as_program(stage, *command):
 
 @pytest.mark.parametrize("architecture", EMULATORS)
 def test_smoke(release, architecture):
-    build(ROOT / "tests/release/emulated.sh", architecture, release / f"{SIDECAR}-{architecture}")
+    run_tool(ROOT / "tests/release/emulated.sh", architecture, release / f"{SIDECAR}-{architecture}")
 
 
 @pytest.mark.parametrize("architecture", EMULATORS)
@@ -34,7 +34,7 @@ def test_encrypted_exchanges_and_tokens(release, stage, architecture):
     program = as_program(stage, EMULATORS[architecture], release / f"{SIDECAR}-{architecture}")
     cargo_test = ["cargo", "test", "--profile=long-tests", "--locked", "--test=node_tests"]
 
-    build(*cargo_test, "--", "encrypted::", "authorization::", "--test-threads=2", GOSSIP_SIDECAR_BINARY=program)
+    run_tool(*cargo_test, "--", "encrypted::", "authorization::", "--test-threads=2", GOSSIP_SIDECAR_BINARY=program)
 
 
 def test_armv7_works_in_2040(release, stage):

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 from harness import BUILD_ENVIRONMENT, ROOT
-from harness.commands import attempt, run
+from harness.commands import attempt, run, run_tool
 
-from .building import ARCHITECTURES, MINIMAL, SIDECAR, VERSION, build
+from .building import ARCHITECTURES, MINIMAL, SIDECAR, VERSION
 
 # The budget binds the images of .ci/release alone. Dockerfile.scratch compiles with rustup's standard library, which is larger.
 LIMIT_BYTES = {SIDECAR: 2_810_000, MINIMAL: 1_570_000}
@@ -22,7 +22,7 @@ each_architecture = pytest.mark.parametrize("architecture", ARCHITECTURES)
 
 
 def git(*arguments):
-    return build("git", *arguments).strip()
+    return run_tool("git", *arguments).strip()
 
 
 def json_in(archive, name):
@@ -64,7 +64,7 @@ def test_a_binary_says_where_a_panic_began(release, program, architecture):
 @each_architecture
 @each_program
 def test_a_binary_names_no_folder_of_its_builder(release, program, architecture):
-    sysroot = build("rustc", "--print", "sysroot").strip()
+    sysroot = run_tool("rustc", "--print", "sysroot").strip()
     cargo_home = BUILD_ENVIRONMENT.get("CARGO_HOME") or f"{BUILD_ENVIRONMENT['HOME']}/.cargo"
     binary = (release / f"{program}-{architecture}").read_bytes()
 
@@ -82,10 +82,10 @@ def test_only_the_minimal_program_has_tiny_http(release):
 
 
 def test_the_binary_is_the_same_when_it_is_built_in_another_folder(release, stage):
-    build("bash", "-o", "pipefail", "-c", 'git ls-files -z | tar --create --null --files-from - | tar --extract -C "$0"', stage.folder)
+    run_tool("bash", "-o", "pipefail", "-c", 'git ls-files -z | tar --create --null --files-from - | tar --extract -C "$0"', stage.folder)
     commit = git("describe", "--always", "--dirty", "--exclude", "*")
 
-    binary = Path(build(stage.folder / ".ci/static-build", GOSSIP_SIDECAR_COMMIT=commit).strip())
+    binary = Path(run_tool(stage.folder / ".ci/static-build", GOSSIP_SIDECAR_COMMIT=commit).strip())
     assert filecmp.cmp(release / f"{SIDECAR}-amd64", binary, shallow=False)
 
 
@@ -98,7 +98,7 @@ def test_the_archives_are_the_same_when_they_are_packed_again(release, tmp_path)
     time.sleep(1)
 
     commit, date = git("rev-parse", "HEAD"), git("show", "--no-patch", "--format=%ct", "HEAD")
-    build("python3", ".ci/images.py", tmp_path, VERSION, commit, date, BUILD_ENVIRONMENT.get("SOURCE_URL", ""), *ARCHITECTURES)
+    run_tool("python3", ".ci/images.py", tmp_path, VERSION, commit, date, BUILD_ENVIRONMENT.get("SOURCE_URL", ""), *ARCHITECTURES)
 
     for name in [*(f"{SIDECAR}-{kind}.tar" for kind in [*ARCHITECTURES, "oci"]), f"{SIDECAR}.spdx.json"]:
         assert filecmp.cmp(release / name, tmp_path / name, shallow=False), name

@@ -6,11 +6,9 @@ import subprocess
 
 import pytest
 from harness import HANG_LIMIT_SECS, ROOT, TARGET
-from harness.commands import run
+from harness.commands import run, run_tool
 from harness.sidecar import Endpoint
 from harness.wait import until, until_same
-
-from .building import build
 
 # Debug builds that share their dependencies.
 INSTALLED = TARGET / "installed"
@@ -20,7 +18,7 @@ CARGO_VARIABLES = {"CARGO_TARGET_DIR": str(INSTALLED), "CARGO_PROFILE_DEV_DEBUG"
 def package(folder):
     """Unpacks the package there, and returns the options of `cargo install`."""
     shutil.rmtree(INSTALLED / "package", ignore_errors=True)
-    build("cargo", "package", "--quiet", "--locked", "--no-verify", "--allow-dirty", **CARGO_VARIABLES)
+    run_tool("cargo", "package", "--quiet", "--locked", "--no-verify", "--allow-dirty", **CARGO_VARIABLES)
     (crate,) = INSTALLED.glob("package/*.crate")
 
     # With the package's fixed dates, cargo would take the build of an earlier run for up to date.
@@ -31,9 +29,9 @@ def package(folder):
 def repository(folder):
     """Likewise for a repository with the working tree as its only commit, so that uncommitted changes are tested too."""
     git = ["git", "--git-dir", folder, "--work-tree", ROOT, "-c", "user.name=test", "-c", "user.email=test@localhost"]
-    build("git", "init", "--quiet", "--bare", folder)
-    build(*git, "add", "--all")
-    build(*git, "commit", "--quiet", "--no-gpg-sign", "--message=snapshot")
+    run_tool("git", "init", "--quiet", "--bare", folder)
+    run_tool(*git, "add", "--all")
+    run_tool(*git, "commit", "--quiet", "--no-gpg-sign", "--message=snapshot")
     return ["--git", f"file://{folder}"]
 
 
@@ -43,7 +41,7 @@ def test_cargo_install(make_source, stage):
     source.mkdir()
     options = make_source(source)
 
-    build("cargo", "install", "--quiet", "--debug", "--locked", "--root", stage.folder, *options, cwd=stage.folder, **CARGO_VARIABLES)
+    run_tool("cargo", "install", "--quiet", "--debug", "--locked", "--root", stage.folder, *options, cwd=stage.folder, **CARGO_VARIABLES)
     assert sorted(it.name for it in stage.folder.glob("bin/*")) == ["gossip-sidecar", "gossip-sidecar-minimal"]
 
     output = stage.folder / "output"
