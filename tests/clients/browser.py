@@ -5,6 +5,7 @@ import json
 import os
 import select
 import subprocess
+import time
 
 from harness import HANG_LIMIT_SECS
 
@@ -31,8 +32,11 @@ class Browser:
         self.call("Page.enable")
 
     def receive(self):
+        """The deadline is that of the last call, since a page that loads itself again is never silent for long."""
         while b"\0" not in self.unread:
-            assert select.select([self.process.stdout], [], [], HANG_LIMIT_SECS)[0], "the browser is silent"
+            secs_left = self.deadline - time.monotonic()
+            assert secs_left > 0 and select.select([self.process.stdout], [], [], secs_left)[0], "the browser hangs"
+
             received = os.read(self.process.stdout.fileno(), 1 << 20)
             assert received, "the browser has exited"
             self.unread += received
@@ -41,6 +45,7 @@ class Browser:
         return json.loads(message)
 
     def call(self, method, **parameters):
+        self.deadline = time.monotonic() + HANG_LIMIT_SECS
         self.process.stdin.write(json.dumps({"id": 1, "method": method, "params": parameters, **self.session}).encode() + b"\0")
         self.process.stdin.flush()
 

@@ -72,6 +72,7 @@ def put_hostile_keys(sidecar):
 
 
 def test_the_front_page_has_its_sections(sidecar, browser):
+    bad_requests = sidecar.stat("nBadHttpReqs")
     browser.emulate(PICTURE_PX, "light")
     browser.open(sidecar.url)
     assert browser.texts("h2") == ["Folders and keys", "Latest writes", "Peers", "Propagation delay"]
@@ -79,7 +80,7 @@ def test_the_front_page_has_its_sections(sidecar, browser):
     # The README shows it down to the peers.
     height = browser.evaluate("Math.round([...document.querySelectorAll('h2')].pop().getBoundingClientRect().top)")
     browser.screenshot(SHOTS / "page.png", height)
-    assert sidecar.stat("nBadHttpReqs") == 0
+    assert sidecar.stat("nBadHttpReqs") == bad_requests
 
 
 def test_links_lead_to_a_whole_value_to_a_search_and_back(sidecar, browser):
@@ -144,12 +145,13 @@ def test_the_page_loads_itself_again_and_again(sidecar, browser):
         browser.load("Runtime.evaluate", expression="")
         return browser.texts(".value")
 
+    bad_requests = sidecar.stat("nBadHttpReqs")
     browser.open(sidecar.url)
     for value in ["first", "second"]:
         sidecar.put("reloaded", value)
         until(f"the page shows {value}", lambda value=value: value in values_after_next_load())
 
-    assert sidecar.stat("nBadHttpReqs") == 0, "it asks for nothing that is not there"
+    assert sidecar.stat("nBadHttpReqs") == bad_requests, "it asks for nothing that is not there"
 
 
 def test_no_view_overflows_and_no_name_breaks_on_a_desktop_or_a_phone(sidecar, browser):
