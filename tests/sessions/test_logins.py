@@ -99,7 +99,9 @@ def test_no_renewal_outlasts_the_absolute_timeout(stage):
     shop = stage.one_shop(AGE=str(HOUR), LONGEST="5")
     browser = log_in(shop)
     browser.do(shop, "/save?cart=scarf")
-    until("the session ends", lambda: not shop.accepts(browser.cookie), poll_secs=0.2)
+
+    # A request during which the session ends may fail, as gorilla's Save does.
+    until("the session ends", lambda: Browser(browser.cookie).get(shop, "/me").status == 401, poll_secs=0.2)
 
 
 @for_stores("Django")
