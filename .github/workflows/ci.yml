@@ -80,7 +80,7 @@ jobs:
           init-shell: none
       - run: .ci/install node npm
       - run: npm install --prefix /tmp/real express express-session passport
-      - run: ./test.sh sessions 'Express or Passport'
+      - run: ./test.sh sessions 'Express or Passport or Node'
 
   # What the README promises a newcomer. Outside a container, a job runs as an ordinary user.
   oldest-rust:

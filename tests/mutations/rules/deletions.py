@@ -38,7 +38,7 @@ RULES = [
          "  EntryState::Blind => true,", "EntryState::Blind => false,", "scenarios::absent_keys"),
     Rule("a tombstone stays blind though it has found its value", "store/map.rs",
          "if record.is_blind() && !ours", "if false && record.is_blind() && !ours", "scenarios::absent_keys"),
-    Rule("a deletion is forgotten without a mark", "store/map/absent.rs",
+    Rule("a deletion is forgotten without a sentinel", "store/map/absent.rs",
          "if is_due && let", "if is_due && false && let", "scenarios::absent_keys"),
 
     # Absences that outlast the tombstones.
