@@ -35,7 +35,7 @@ func (k sessionKeys) all() []string {
 	return []string{k.lease, k.data, k.visitor}
 }
 
-// withoutData shows whether a session has ended. The data may be large.
+// withoutData shows whether a session was logged out. The data may be large.
 func (k sessionKeys) withoutData() []string {
 	return []string{k.lease, k.visitor}
 }

@@ -133,8 +133,8 @@ func (s *Sessions) Save(ctx context.Context, session *Session, age time.Duration
 	keys := s.keysOfID(session.ID)
 	if !isChanged && (wanted.age-time.Until(session.expiresAt)).Abs() < atMost(age/10, renewalStep) {
 		// The caller may send the cookie again, which would replace that of a login since.
-		found, err := s.Client.GetMany(ctx, keys.withoutData())
-		if err == nil && !hasLease(found, keys) && visitorIn(found, keys) == nil {
+		found, err := s.Client.GetMany(ctx, keys.all())
+		if err == nil && sessionIn(found, keys) == nil {
 			return ErrSessionEnded
 		}
 		return err

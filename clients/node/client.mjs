@@ -81,7 +81,10 @@ export class Client {
   async entry(key, options, collection) {
     const { wait } = checked(options === false ? null : options, ["wait"], collection);
     const response = await this.#transport.requestOrAbsence("GET", pathOfKey(key), { wait });
-    return response.status === 404 ? null : new Entry(response.body, response.headers.etag);
+    if (response.status === 404) return null;
+
+    // The body may lie in Buffer's shared pool, and a caller may pass on the value's `buffer`.
+    return new Entry(Buffer.from(new Uint8Array(response.body).buffer), response.headers.etag);
   }
 
   /** A Map of those keys that are present, with their values as text, and all from one instant. */
@@ -545,19 +548,21 @@ class Transport {
 /** Resolves to the response, once its head is there. A later error surfaces while the response is read. */
 function send(body, options) {
   return new Promise((resolve, reject) => {
+    let isPending = true;
     const request = http.request(options, (response) => {
-      request.off("error", retryOrReject).on("error", () => {});
+      isPending = false;
       resolve(response);
     });
     request.on("timeout", () => request.destroy(new Error(`timed out after ${options.timeout} ms`)));
 
-    function retryOrReject(error) {
+    request.on("error", (error) => {
       // The sidecar may have closed a kept connection at this very moment. But a write may also have arrived.
-      const wasClosed = request.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code);
+      const wasClosed = isPending && request.reusedSocket && ["ECONNRESET", "EPIPE"].includes(error.code);
+      isPending = false;
       if (wasClosed && options.method === "GET") resolve(send(body, options));
       else reject(error);
-    }
-    request.on("error", retryOrReject).end(body);
+    });
+    request.end(body);
   });
 }
 

@@ -150,7 +150,8 @@ export class SessionStore extends expressSession.Store {
       hasHead = true;
 
       const hasCookie = String(response.getHeader("set-cookie")).includes(encodeURIComponent(id));
-      const isNews = !this.#isRolling && this.#isRolling !== hasCookie;
+      // Comparing the data is costly, so that is left out if the answer can teach nothing.
+      const isNews = this.#isRolling === undefined || (hasCookie && !this.#isRolling);
       if (isNews && isOpen() && textOf(request.session) === first) this.#isRolling = hasCookie;
       return response;
     };
@@ -232,6 +233,9 @@ export class SessionStore extends expressSession.Store {
 
   /** Returns whether the session is still there. */
   async #save(stored, text, object, sendsCookie) {
+    // A `touch` may follow before this save is done, and must not write the former data over it.
+    stored.latestText = text;
+
     try {
       await this.#keys.save(stored, text, this.#ageOf(object), sendsCookie);
       return true;
@@ -244,7 +248,8 @@ export class SessionStore extends expressSession.Store {
   /** Keeps the stored data, apart from the cookie's attributes. */
   async #touch(id, object) {
     const stored = this.#sessions.get(object) ?? (await this.#keys.load(id));
-    if (stored?.text) await this.#save(stored, textOf({ ...JSON.parse(stored.text), cookie: object.cookie }), object);
+    const text = stored?.latestText ?? stored?.text;
+    if (text) await this.#save(stored, textOf({ ...JSON.parse(text), cookie: object.cookie }), object);
   }
 
   async #logOut(id, wait) {

@@ -53,7 +53,7 @@ export function hashOf(id) {
   return createHash("sha256").update(id).digest("base64url").slice(0, HASH_LENGTH);
 }
 
-/** These keys show whether a session has ended. The data may be large. */
+/** These keys show whether a session was logged out. The data may be large. */
 export function withoutData(keys) {
   return [keys.lease, keys.visitor];
 }

@@ -89,7 +89,7 @@ export class SessionKeys {
     const isChanged = stored.text !== wanted.text;
     if (!isChanged && Math.abs(wanted.expiresAt - stored.expiresAt) < Math.min(RENEWAL_STEP_MS, age / 10)) {
       // The caller may send the cookie again, which would replace that of a login since.
-      if (sendsCookie && (await this.#hasEnded(keys))) throw new SessionEnded();
+      if (sendsCookie && !sessionIn(await this.#read(keys), keys)) throw new SessionEnded();
       return;
     }
 
@@ -232,11 +232,6 @@ export class SessionKeys {
   /** Returns once this pod has all that the others had, and they all that it has. Only deleting an absent key waits for both. */
   async #catchUp(replicas, wait) {
     await this.#client.delete(this.#layout.absentKey, { replicas, wait });
-  }
-
-  async #hasEnded(keys) {
-    const found = await this.#client.entriesOf(withoutData(keys));
-    return !hasLease(found, keys) && !visitorIn(found, keys);
   }
 
   #read(keys) {

@@ -30,6 +30,10 @@ assert.deepEqual([(await get("id")).user, await hoursOfData()], ["bob", 1], "and
 await touch("id", { cookie: { originalMaxAge: 2 * HOUR_MS }, user: "eve" });
 assert.deepEqual([(await get("id")).user, await hoursOfData()], ["bob", 2], "touch changes only the expiry");
 
+const changed = Object.assign(await get("id"), { user: "cy", cookie: { originalMaxAge: HOUR_MS } });
+await Promise.all([set("id", changed), touch("id", changed)]);
+assert.equal((await get("id")).user, "cy", "touch does not undo a save that is on its way");
+
 const loaded = await get("id");
 await destroy("id");
 for (const late of [loaded, structuredClone(loaded)]) {

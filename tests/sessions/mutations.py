@@ -86,9 +86,9 @@ MUTATIONS = [
         ("Express", EXPRESS, "if (isHidden())", "if (false)"),
     ]),
     Mutation("the read before a cookie", test_logins.test_a_request_from_before_a_login_does_not_undo_it, '"Set-Cookie"] is None', [
-        ("Flask", PYTHON, "not has_lease(found, keys) and not visitor_in(found, keys)", "False"),
+        ("Flask", PYTHON, "not session_in(self._client.entries_of(keys), keys)", "False"),
         ("Express", NODE, "sendsCookie && ", "false && "),
-        ("gorilla", GO, "!hasLease(found, keys) && visitorIn", "false && visitorIn"),
+        ("gorilla", GO, "sessionIn(found, keys) == nil", "len(found) < 0"),
     ]),
     Mutation("tolerating a timeout", test_logins.test_a_timeout_fails_no_request_that_changes_nothing, "400 == 200", [
         ("Django", DJANGO, "not session.has_timed_out()", "True"),

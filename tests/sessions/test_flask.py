@@ -7,6 +7,8 @@ import flask
 import flask_login
 import pytest
 from flask import session
+from flask.json.tag import JSONTag
+from flask.sessions import session_json_serializer
 from harness import ROOT
 from harness.pages import inline_code
 from markupsafe import Markup
@@ -71,6 +73,27 @@ def test_a_value_keeps_its_type_at_any_depth(value):
     shop = Application(user_keys=[])
     for cart in [value, [1, {"article": [value]}]]:
         assert shop.read(shop.assign(None, cart=cart), "cart") == repr(cart)
+
+
+def test_an_applications_own_tag_may_apply_to_a_plain_value(monkeypatch):
+    class NumberedDict(JSONTag):
+        key = "numbered"
+
+        def check(self, value):
+            return isinstance(value, dict) and 17 in value
+
+        def to_json(self, value):
+            return list(value.items())
+
+        def to_python(self, value):
+            return dict(value)
+
+    monkeypatch.setattr(session_json_serializer, "tags", dict(session_json_serializer.tags))
+    monkeypatch.setattr(session_json_serializer, "order", list(session_json_serializer.order))
+    session_json_serializer.register(NumberedDict, index=0)
+
+    shop = Application(user_keys=[])
+    assert shop.read(shop.assign(None, cart={17: 2}), "cart") == "{17: 2}"
 
 
 def test_a_login_that_sets_a_whole_dict_asks_for_its_member():

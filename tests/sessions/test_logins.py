@@ -213,17 +213,16 @@ def test_an_unchanged_session_is_read_again_only_for_a_cookie(stage):
 
 
 @for_stores(*ONE_OF_EACH)
-def test_a_request_fetches_the_data_once(stage):
+def test_a_save_fetches_the_data_once(stage):
     [sidecar] = stage.sidecars(1)
     shop = Shop(stage, sidecar, Tap(stage, sidecar), AGE=str(HOUR))
     browser = log_in(shop)
     cart_bytes = 3000
     browser.do(shop, "/save?cart=" + "a" * cart_bytes)
 
-    for page in ["/save?cart=" + "b" * cart_bytes, "/me"]:
-        shop.tap.bytes_read = 0
-        browser.do(shop, page)
-        assert cart_bytes < shop.tap.bytes_read < 2 * cart_bytes, page
+    shop.tap.bytes_read = 0
+    browser.do(shop, "/save?cart=" + "b" * cart_bytes)
+    assert cart_bytes < shop.tap.bytes_read < 2 * cart_bytes
 
 
 def test_the_next_request_may_go_to_the_other_pod(stage):

@@ -53,7 +53,7 @@ func (s *Store) Find(isWanted func(values map[any]any) bool) ([]map[any]any, err
 
 	var wanted []map[any]any
 	for _, text := range found {
-		data, _, _ := decode(text) // byValues has decoded it before.
+		data, _ := decode(text) // byValues has decoded it before.
 		wanted = append(wanted, data.values)
 	}
 	return wanted, err
@@ -67,7 +67,7 @@ func (s *Store) LogOutAll(isWanted func(values map[any]any) bool) (count int, er
 // byValues skips data that cannot be decoded, which logs nobody in.
 func byValues(isWanted func(values map[any]any) bool) func(json.RawMessage) bool {
 	return func(text json.RawMessage) bool {
-		data, _, err := decode(text)
+		data, err := decode(text)
 		return err == nil && isWanted(data.values)
 	}
 }
@@ -94,7 +94,11 @@ func (s *Store) New(r *http.Request, name string) (*sessions.Session, error) {
 	}
 
 	// As in gorilla's own stores, data that cannot be decoded is an error, and the next Save starts anew.
-	data, encoded, err := decode(loaded.Data)
+	encoded, err := parse(loaded.Data)
+	if err != nil {
+		return session, err
+	}
+	data, err := encoded.content()
 	if err != nil || data.name != name {
 		return session, err
 	}
@@ -150,8 +154,8 @@ func (s *Store) create(r *http.Request, session *sessions.Session) error {
 	if err != nil {
 		return err
 	}
-	if !session.IsNew {
-		if _, err := s.Sessions.Retire(uncancelled, cookieID(r, session.Name())); err != nil {
+	if formerID := cookieID(r, session.Name()); !session.IsNew && formerID != "" {
+		if _, err := s.Sessions.Retire(uncancelled, formerID); err != nil {
 			return err
 		}
 	}

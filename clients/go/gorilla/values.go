@@ -48,17 +48,20 @@ func encode(data content) ([]byte, error) {
 	return json.Marshal(encoded)
 }
 
-// decode also returns the document, from which a second copy of the content is cheap.
-func decode(text []byte) (content, document, error) {
-	var encoded document
-	if err := json.Unmarshal(text, &encoded); err != nil {
-		return content{}, document{}, err
+func decode(text []byte) (content, error) {
+	encoded, err := parse(text)
+	if err != nil {
+		return content{}, err
 	}
-
-	data, err := encoded.content()
-	return data, encoded, err
+	return encoded.content()
 }
 
+func parse(text []byte) (encoded document, err error) {
+	err = json.Unmarshal(text, &encoded)
+	return encoded, err
+}
+
+// content returns a new copy each time.
 func (encoded document) content() (content, error) {
 	values := map[any]any{}
 	if encoded.Typed != nil {

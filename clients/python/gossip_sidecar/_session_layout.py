@@ -32,7 +32,7 @@ class Keys(NamedTuple):
     visitor: str
 
     def without_data(self) -> list[str]:
-        """These show whether a session has ended. The data may be large."""
+        """These show whether a session was logged out. The data may be large."""
         return [self.lease, self.visitor]
 
 

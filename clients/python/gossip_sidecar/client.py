@@ -689,7 +689,8 @@ def _take_usable(idle: deque[_Connection]) -> _Connection | None:
 def _body_of(response: HTTPResponse) -> bytes:
     """http.client takes an answer that ends amid its headers for an empty one that ends with its connection."""
     body = response.read()
-    if not body and response.status != 204 and not any(name in response.headers for name in ("Content-Length", "Transfer-Encoding")):
+    is_framed = response.headers.get("Content-Length", "").isdecimal() or "Transfer-Encoding" in response.headers
+    if response.status == 200 and not body and not is_framed:
         raise RemoteDisconnected("the answer has ended early")
     return body
 

@@ -28,7 +28,11 @@ class _Serializer:
     """Flask's own tags tuples, dates and the like. Its search for those takes far longer than the JSON, and few sessions have any."""
 
     def dumps(self, data: Any, /) -> str:
-        return flask.json.dumps(data, separators=(",", ":")) if _needs_no_tag(data) else session_json_serializer.dumps(data)
+        # A tag that the application has registered may apply to anything.
+        has_own_tags = len(session_json_serializer.order) != len(session_json_serializer.default_tags)
+        if has_own_tags or not _needs_no_tag(data):
+            return session_json_serializer.dumps(data)
+        return flask.json.dumps(data, separators=(",", ":"))
 
     def loads(self, text: str, /) -> Any:
         may_have_tag = any(f'"{tag}"' in text for tag in session_json_serializer.tags)

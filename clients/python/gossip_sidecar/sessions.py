@@ -154,8 +154,7 @@ class Sessions:
         keys = self._layout.keys_of_id(session.id)
         if before and not is_changed and abs(wanted.expires_at - before.expires_at) < min(_RENEWAL_STEP_S, age / 10):
             # The caller may send the cookie again, which would replace that of a login since.
-            found = self._client.entries_of(keys.without_data())
-            if not has_lease(found, keys) and not visitor_in(found, keys):
+            if not session_in(self._client.entries_of(keys), keys):
                 raise SessionEnded
             return
 

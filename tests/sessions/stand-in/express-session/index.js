@@ -56,6 +56,13 @@ class Session {
 }
 
 class Store extends EventEmitter {
+  regenerate(request, callback) {
+    this.destroy(request.sessionID, (error) => {
+      this.generate(request);
+      callback(error);
+    });
+  }
+
   createSession(request, data) {
     request.session = new Session(request, { ...data, cookie: new Cookie(data.cookie.originalMaxAge) });
     return request.session;
