@@ -39,6 +39,9 @@ CALLS_A_REQUEST = 20
 
 # The process that passes the packets on adds to this. The section reports the round trip that results.
 ONE_WAY_S = 0.000_22
+# It has no offloading, so with small packets it would take the processors from what is measured.
+MTU = 32_000
+
 REDIS_PORT = 6379
 
 # Short turns, so that both systems meet the same disturbances.
@@ -99,7 +102,7 @@ def measure_framework(options: argparse.Namespace, framework: str, command: list
         if distance == "on loopback":
             places = [Place(address) for address in new_addresses(4)]
         else:
-            places = [Place(host.address, host) for host in distant_hosts(stack, 4, ONE_WAY_S)]
+            places = [Place(host.address, host) for host in distant_hosts(stack, 4, ONE_WAY_S, MTU)]
 
         contenders = start_shops(stack, options, command, places)
         yield "a PING", "Redis", ping_us(places[0], places[-1])

@@ -23,6 +23,10 @@ class RedisStore extends session.Store {
     this.redis.set(`sess:${id}`, JSON.stringify(data), { EX: secondsLeft(data) }).then(() => callback(), callback);
   }
 
+  destroy(id, callback) {
+    this.redis.del(`sess:${id}`).then(() => callback(), callback);
+  }
+
   touch(id, data, callback) {
     this.redis.expire(`sess:${id}`, secondsLeft(data)).then(() => callback(), callback);
   }
@@ -63,10 +67,17 @@ shop.post("/:name/:articles/:calls", async ({ params }, response) => {
 
 shop.use(session({ store, secret: "secret", resave: false, saveUninitialized: false, cookie: { maxAge: 3_600_000 } }));
 
-shop.all("/:name/:articles", ({ params, session }, response) => {
-  if (params.name === "login") Object.assign(session, { user: 17, views: 0, cart: cart(params.articles) });
-  else if (params.name !== "anonymous" && !session.user) return response.sendStatus(401);
-  else if (params.name === "save") session.views++;
+shop.post("/login/:articles", (request, response, next) => {
+  request.session.regenerate((error) => {
+    if (error) return next(error);
+    Object.assign(request.session, { user: 17, views: 0, cart: cart(request.params.articles) });
+    response.send("done");
+  });
+});
+
+shop.get("/:name/:articles", ({ params, session }, response) => {
+  if (params.name !== "anonymous" && !session.user) return response.sendStatus(401);
+  if (params.name === "save") session.views++;
   response.send("done");
 });
 

@@ -28,6 +28,8 @@ else:
 @application.route("/<name>/<int:articles>", methods=["GET", "POST"])
 def page(name: str, articles: int) -> str:
     if name == "login":
+        # As Flask-Session does by default. Each request then renews the session, and sends its cookie.
+        session.permanent = True
         session.update(user=17, views=0, cart=cart(articles))
     elif name != "anonymous" and "user" not in session:
         abort(401)

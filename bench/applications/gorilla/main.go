@@ -69,6 +69,7 @@ func (s shop) page(w http.ResponseWriter, r *http.Request, name string, articles
 	case err != nil || name == "anonymous":
 		return err
 	case name == "login":
+		gorilla.MarkLogin(session) // With any store, this asks for a new id.
 		session.Values = map[any]any{"user": 17, "views": 0, "cart": strings.Repeat(article, articles)}
 		return session.Save(r, w)
 	case session.Values["user"] == nil:
