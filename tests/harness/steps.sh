@@ -143,7 +143,7 @@ run_step() {
     fi
     local result=ok
     if [ "$f" -eq 0 ]; then
-        touch "$results/$name.ok"
+        [ "$p" -eq 0 ] || touch "$results/$name.ok"
     else
         result=FAILED
         $is_verbose || grep -avE '^ok |\.\.\. ok$| PASSED |^tests/[^ ]*::|^$' "$log" | tail -n 300
