@@ -5,6 +5,7 @@ import base64
 import collections
 import contextlib
 import dataclasses
+import functools
 import itertools
 import os
 import pathlib
@@ -37,9 +38,8 @@ SIZES = {"100 B": 1, "20 kB": 200}
 CLIENTS = {"Flask": "Python", "Express": "Node", "gorilla": "Go"}
 CALLS_A_REQUEST = 20
 
-# The process that passes the packets on adds to this. The section reports the round trip that results.
-ONE_WAY_S = 0.000_22
-# It has no offloading, so with small packets it would take the processors from what is measured.
+ROUND_TRIP_S = 0.000_5
+# The process that passes the packets on has no offloading. With small packets it would take the processors from what is measured.
 MTU = 32_000
 
 REDIS_PORT = 6379
@@ -102,10 +102,10 @@ def measure_framework(options: argparse.Namespace, framework: str, command: list
         if distance == "on loopback":
             places = [Place(address) for address in new_addresses(4)]
         else:
-            places = [Place(host.address, host) for host in distant_hosts(stack, 4, ONE_WAY_S, MTU)]
+            places = [Place(host.address, host) for host in distant_hosts(stack, 4, delay_s(), MTU)]
 
         contenders = start_shops(stack, options, command, places)
-        yield "a PING", "Redis", ping_us(places[0], places[-1])
+        yield "a PING", "Redis", ping_s(places[0], places[-1]) * 1e6
 
         for size, articles in SIZES.items():
             for shop in contenders.values():
@@ -162,25 +162,43 @@ def start_shops(stack: contextlib.ExitStack, options: argparse.Namespace, comman
         workers = pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
         return Shop([pid, *map(int, workers)], [it.pid for it in servers], browsers)
 
-    redis = processes.start([*far.prefix, "redis-server", "--bind", far.address, "--save", "", "--protected-mode", "no"])
+    redis = start_redis(processes, far)
     settings = {"GOSSIP_KEY_FILE": processes.file("key", base64.b64encode(os.urandom(32)).decode()), "CLIENT_INSECURE": "true"}
     addresses = [it.address for it in pods]
     sidecars = [start_sidecar(processes, options.binaries["sidecar"], it.address, addresses, under=it.prefix, **settings) for it in pods]
     with here.entered():
         wait_until("the sidecars are ready", lambda: all(map(is_ready, addresses)))
-        wait_until("Redis responds", lambda: Connection((far.address, REDIS_PORT)).redis("PING") == b"+PONG\r\n")
 
     return {"sidecar": start_shop(sidecars, GOSSIP_SIDECAR_URL=f"http://{here.address}:8080"),
             "Redis": start_shop([redis], REDIS=f"{far.address}:{REDIS_PORT}")}
 
 
-def ping_us(here: Place, far: Place) -> float:
+def start_redis(processes: Processes, place: Place) -> subprocess.Popen[bytes]:
+    redis = processes.start([*place.prefix, "redis-server", "--bind", place.address, "--save", "", "--protected-mode", "no"])
+    with place.entered():
+        wait_until("Redis responds", lambda: Connection((place.address, REDIS_PORT)).redis("PING") == b"+PONG\r\n")
+    return redis
+
+
+@functools.cache
+def delay_s() -> float:
+    """The delay each way with which a PING takes ROUND_TRIP_S. Passing a packet on takes time too, which depends on the machine."""
+    delay = ROUND_TRIP_S / 2
+    for _ in range(3):
+        with contextlib.ExitStack() as stack:
+            here, far = (Place(host.address, host) for host in distant_hosts(stack, 2, delay, MTU))
+            start_redis(stack.enter_context(Processes()), far)
+            delay = max(0, delay + (ROUND_TRIP_S - ping_s(here, far)) / 2)
+    return delay
+
+
+def ping_s(here: Place, far: Place) -> float:
     with here.entered():
         connection = Connection((far.address, REDIS_PORT))
 
     times = []
-    for _ in range(100):
+    for _ in range(500):
         began = time.perf_counter()
         connection.redis("PING")
         times.append(time.perf_counter() - began)
-    return statistics.median(times) * 1e6
+    return statistics.median(times)
