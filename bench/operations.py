@@ -256,7 +256,7 @@ CHANGES = Scene("changes", SMALL_MAP_KEYS, [
     OPEN_FEED,
 ])
 
-ROLL_OUT = Scene("rollout", SMALL_MAP_KEYS, [NEWCOMER, DRAIN])
+ROLLOUT = Scene("rollout", SMALL_MAP_KEYS, [NEWCOMER, DRAIN])
 
 ENCRYPTED = Scene("encrypted", SMALL_MAP_KEYS, [PUT, PUT_CONFIRMED, VISIBLE], {"GOSSIP_KEY_FILE": "{folder}/keys"})
 
@@ -279,4 +279,4 @@ LARGE_MAP = Scene("large map", LARGE_MAP_KEYS, [
 ], max_store_bytes="32MiB")
 
 # The slow scenes come last, where they can use the time that the others have left.
-SCENES = [READS, WRITES, REPLICAS, CHANGES, ENCRYPTED, SMALL_STORE, SNAPSHOTS, ROLL_OUT, LARGE_MAP]
+SCENES = [READS, WRITES, REPLICAS, CHANGES, ENCRYPTED, SMALL_STORE, SNAPSHOTS, ROLLOUT, LARGE_MAP]

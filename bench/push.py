@@ -2,7 +2,7 @@
 
 `cost` measures the CPU time and the bytes that each receiving pod spends on one write of 100 bytes. They include TCP/IP headers and
 the periodic rounds. Like the yardstick, a pod receives a write with one system call, but it then also updates its digests, quota and
-list of the latest writes. Its round once a second wakes five threads, so at ten writes a second each write bears a tenth of a round.
+list of the latest writes. Its round once a second wakes five threads, so at ten writes a second each write pays a tenth of a round.
 """
 
 import argparse

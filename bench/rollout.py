@@ -42,7 +42,7 @@ def rollout(options: argparse.Namespace) -> Iterator[Sample]:
             with contextlib.ExitStack() as stack:
                 group = Group(stack, binary, size)
                 time.sleep(cache_age_s)
-                delays = sorted(delays_during_roll_out(group, step_s))
+                delays = sorted(delays_during_rollout(group, step_s))
 
             for percent in (50, 99):
                 yield f"rollout of {size} pods: p{percent} ms", name, delays[len(delays) * percent // 100] * 1000
@@ -177,7 +177,7 @@ class Group:
         return sent_at, pods
 
 
-def delays_during_roll_out(group: Group, step_s: float) -> list[float]:
+def delays_during_rollout(group: Group, step_s: float) -> list[float]:
     """The seconds that each write took. No write waits for the one before it to spread, or slow phases would get too few samples."""
     writes: list[tuple[float, list[Pod]]] = []
     with concurrent.futures.ThreadPoolExecutor() as pool:

@@ -239,7 +239,7 @@ class Group:
 
     def apply(self, *flags, source="--kustomize=."):
         self.kubectl("apply", source, *flags)
-        self.await_roll_out()
+        self.await_rollout()
 
     def install(self, *flags, **source):
         """Creates the key too, unless the case has created a Secret."""
@@ -257,7 +257,7 @@ class Group:
         """A cache may still hold the answers from before the pods were ready."""
         until("both Services to list the pods", lambda: self.dns_answer().addresses == self.listed_as_ready() == addresses(self.pods()))
 
-    def await_roll_out(self):
+    def await_rollout(self):
         """Until the new pods are ready, and the old ones have stopped."""
         self.kubectl("rollout", "status", self.workload)
         until("the old pods to stop", lambda: all(is_ready(pod) and not is_terminating(pod) for pod in self.pods()))
@@ -274,11 +274,11 @@ class Group:
 
     def roll_out(self):
         self.kubectl("rollout", "restart", self.workload)
-        self.await_roll_out()
+        self.await_rollout()
 
     def undo(self):
         self.kubectl("rollout", "undo", self.workload)
-        self.await_roll_out()
+        self.await_rollout()
 
     def await_further_writes(self, pods=None):
         def count(name):

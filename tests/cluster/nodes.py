@@ -169,6 +169,6 @@ class Node:
         until(f"{self.name} to be ready", is_up)
 
     def is_ready(self):
-        """The node has registered, and bears none of the taints by which Kubernetes keeps pods off an unfit one."""
+        """The node has registered, and has none of the taints by which Kubernetes keeps pods off an unfit one."""
         status, node = cluster.request("GET", f"/api/v1/nodes/{self.name}")
         return status == 200 and not any(it["key"].startswith("node.kubernetes.io/") for it in node["spec"].get("taints", []))

@@ -38,7 +38,7 @@ def check_replaced(group, old_pods):
     group.check(not remaining, "all pods have been replaced", remaining)
 
 
-def check_roll_out_goes_on(group, old_pods, when):
-    group.await_roll_out()
+def check_rollout_goes_on(group, old_pods, when):
+    group.await_rollout()
     check_replaced(group, old_pods)
     group.check_recovery(when)

@@ -92,7 +92,7 @@ def evict_every_pod(group):
 
         for pod in others:
             until("the next eviction", lambda pod=pod: group.evict(pod))
-        group.await_roll_out()
+        group.await_rollout()
 
     behind_the_cache(group, "all pods are evicted", change)
 

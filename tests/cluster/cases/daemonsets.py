@@ -4,13 +4,13 @@ from .. import writes
 from ..case import case
 from ..project import yaml_block
 from ..stalls import await_stall
-from .outages import check_roll_out_awaits_dns, kill_dns
+from .outages import check_rollout_awaits_dns, kill_dns
 
 
 @case("daemonset-dns-outage", dns_cache=True, nodes=3)
-def a_roll_out_while_dns_is_down(group):
+def a_rollout_while_dns_is_down(group):
     group.become_daemonset()
-    check_roll_out_awaits_dns(group, pods_left=2)
+    check_rollout_awaits_dns(group, pods_left=2)
 
 
 @case("daemonset-before-dns", nodes=2)

@@ -75,7 +75,7 @@ def check_added_policy(group):
 def drain_a_node(group):
     node = max(group.rack.nodes, key=lambda it: len(group.pods_on(it)))
     group.kubectl("drain", node.name, "--timeout=3m")
-    group.await_roll_out()
+    group.await_rollout()
 
     group.check(not group.pods_on(node), "the drained node has no pod", group.pods_on(node))
     group.check_health("a node was drained")
@@ -166,7 +166,7 @@ def a_reinstall_inherits_the_map_only_while_the_last_pods_wait(group):
     list_uids = ("get", "deployments,services", "-o", "jsonpath={.items[*].metadata.uid}")
     uids = group.kubectl(*list_uids)
     group.shell(block("docs/OPERATIONS.md", "kubectl wait --for=delete"))
-    group.await_roll_out()
+    group.await_rollout()
     group.check(group.kubectl(*list_uids) == uids, "the manual's steps replace only the pods", uids)
     group.check(group.try_sidecar("get", "landmark").returncode == 1, "after the manual's wait, the map is empty", "it has the old keys")
 

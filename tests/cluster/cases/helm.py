@@ -64,11 +64,11 @@ def install_as_in_the_manual(group):
 
 def change_under_writers(group):
     upgrade(group, "my-shop", "gossip-sidecar.settings.TOMBSTONE_TTL=12h")
-    group.await_roll_out()
+    group.await_rollout()
     group.check_health("upgraded")
 
     helm(group, "rollback", "my-shop", "--wait")
-    group.await_roll_out()
+    group.await_rollout()
     group.check_health("rolled back")
 
     upgrade(group, "my-shop", "replicaCount=1")
@@ -111,13 +111,13 @@ def upgrade_from_the_last_release_and_roll_back(group):
     helm(group, "dependency", "update", "my-shop")
 
     upgrade(group, "my-shop")
-    group.await_roll_out()
+    group.await_rollout()
     check_version(group, VERSION)
     group.await_listing()
     group.check_health("upgraded")
 
     helm(group, "rollback", "my-shop", "--wait")
-    group.await_roll_out()
+    group.await_rollout()
     check_version(group, RELEASE.version)
     group.check_writes("rolled back")
 
@@ -134,7 +134,7 @@ def the_pages_upgrades_for_a_release_without_a_key(group):
     add_values(group, {"gossip-sidecar": {"encryption": {}}})
     for step in block("docs/internals/CHART.md", "mode=accept").splitlines():
         group.shell(step)
-        group.await_roll_out()
+        group.await_rollout()
         group.check_health(step.split()[-1])
         has_policy.append(bool(group.policies()))
 
@@ -210,7 +210,7 @@ def another_namespace_an_assigned_user_and_a_budget_of_their_own(group):
     group.create_key()
     elsewhere = f"--namespace={group.case.namespaces[1]}"
     helm(group, "install", "my-shop", "./my-shop", "--wait", elsewhere, "--create-namespace")
-    group.await_roll_out()
+    group.await_rollout()
     helm(group, "test", "my-shop", elsewhere)
     group.set_landmark()
     group.check_health("in another namespace than the release")
@@ -236,7 +236,7 @@ def move(group, when, steps):
     group.shell(block("docs/internals/CHART.md", steps))
 
     group.await_ready_pods(3)
-    group.await_roll_out()
+    group.await_rollout()
     group.check_health(when)
 
     group.await_listing()
@@ -297,7 +297,7 @@ def another_kind_with_token_and_defaults(group, kind):
         "settings": {"CLIENT_INSECURE": False},
     }
     helm(group, "install", "my-shop", "./my-shop", "--wait", f"--set-json=gossip-sidecar={json.dumps(values)}")
-    group.await_roll_out()
+    group.await_rollout()
     helm(group, "test", "my-shop")
     group.await_listing()
 
@@ -345,7 +345,7 @@ def remove_sidecar(group, helm_program="helm"):
     group.check(rows == [["CronJob", "my-shop-publish", "my-shop"], ["Job", "first-run", "my-shop"]], "the guests are listed", said)
 
     group.shell(block("docs/HELM.md", "kubectl delete pod").replace("helm ", f"{helm_program} "))
-    group.await_roll_out()
+    group.await_rollout()
     statuses = [sidecar_status(pod) for pod in group.pods()]
     group.check(statuses == [{}, {}], "both pods run without the sidecar", statuses)
 
@@ -406,7 +406,7 @@ def a_chart_that_cannot_be_edited(group, helm_program, words):
 
     def check_group(when):
         group.kubectl("rollout", "status", "deployment/my-shop-worker")
-        group.await_roll_out()
+        group.await_rollout()
         group.check_health(when)
 
     group.leave_install_folder()
@@ -432,7 +432,7 @@ def a_chart_that_cannot_be_edited(group, helm_program, words):
 
     remove_sidecar(group, helm_program)
     group.shell(upgrade_with_sidecar)
-    group.await_roll_out()
+    group.await_rollout()
     found = group.sidecar("get", "landmark")
     group.check(found == "here", "the sidecar joins a running release, and finds the map on the claim", found)
 

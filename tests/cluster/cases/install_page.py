@@ -44,7 +44,7 @@ def paste_steps(group, name):
     group.check(len(set(readers)) == 3, "the last step reads the value in three pods", said)
     group.check("no problems" in said, "and `check` finds no problem", said)
 
-    group.await_roll_out()
+    group.await_rollout()
     group.set_landmark()
 
 
@@ -149,7 +149,7 @@ def the_removal_leaves_the_export_and_the_application(group):
     group.check("landmark" in exported, "the export has the map", exported)
 
     group.paste(removal)
-    group.await_roll_out()
+    group.await_rollout()
     data = {"secret/my-shop-gossip", "persistentvolumeclaim/my-shop-gossip"}
     group.check(data <= objects(), "before the last steps, the key and the claim are there", objects())
 

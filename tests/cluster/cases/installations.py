@@ -37,7 +37,7 @@ def the_marked_blocks_in_a_chart(group):
 
     group.shell(commands_in_head("deploy/plain.yaml"))
     group.create(*yaml.safe_load_all("".join(parts)))
-    group.await_roll_out()
+    group.await_rollout()
     labels = group.pods()[0]["metadata"]["labels"]
     group.check("app" not in labels, "the pods lack the example's label", labels)
 
@@ -118,7 +118,7 @@ def two_variants_share_a_map_and_can_be_drained(group):
         pod = group.get(f"pods?labelSelector=app={colour}")[0]
         until(f"the eviction of a {colour} pod", lambda pod=pod: group.evict(pod))
         group.workload = f"deployment/my-shop-{colour}"
-        group.await_roll_out()
+        group.await_rollout()
     group.check_health("a pod of each was evicted")
 
 

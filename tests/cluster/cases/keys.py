@@ -33,7 +33,7 @@ def the_manuals_cure_for_a_deleted_secret(group):
     until("the rollout to stall for lack of the Secret", new_pod_lacks_secret)
 
     group.paste(block("docs/PROBLEMS.md", "kubectl create secret"))
-    group.await_roll_out()
+    group.await_rollout()
 
     remaining = old_pods & {pod["metadata"]["name"] for pod in group.pods()}
     group.check(not remaining, "the rollout has replaced every pod", remaining)

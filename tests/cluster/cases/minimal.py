@@ -36,13 +36,13 @@ def install(group):
     manifest.write_text(yaml.safe_dump_all(objects))
 
     group.shell(f"cd {group.repository}\n" + block("docs/MINIMAL.md", "kubectl apply"))
-    group.await_roll_out()
+    group.await_rollout()
     group.set_landmark()
 
 
 def swap(group, program):
     group.shell(block("docs/MINIMAL.md", "kubectl set image").replace("gossip-sidecar-minimal:", f"{program}:"))
-    group.await_roll_out()
+    group.await_rollout()
 
 
 def check_group(group, program, when):
@@ -92,7 +92,7 @@ def the_minimal_program_comes_and_goes(group):
 
     node = max(group.rack.nodes, key=lambda it: len(group.pods_on(it)))
     group.kubectl("drain", node.name, "--timeout=3m")
-    group.await_roll_out()
+    group.await_rollout()
     group.check(not group.pods_on(node), "the drained node has no pod", group.pods_on(node))
     check_group(group, "gossip-sidecar-minimal", "a drain")
     group.kubectl("uncordon", node.name)

@@ -7,7 +7,7 @@ import yaml
 from .. import writes
 from ..case import case
 from ..group import Group, addresses, sidecar_age_secs
-from ..stalls import await_stall, check_replaced, check_roll_out_goes_on, check_serving
+from ..stalls import await_stall, check_replaced, check_rollout_goes_on, check_serving
 from ..waits import side_by_side, until
 from .surroundings import patch_sidecar
 
@@ -28,13 +28,13 @@ def kill_dns(group):
 
 @case("dns-outage", [], ci=True, dns_cache=True, nodes=2)
 @case("dns-outage-snapshots", ["snapshots"], dns_cache=True, nodes=2)
-def a_roll_out_while_dns_is_down(group, components):
+def a_rollout_while_dns_is_down(group, components):
     for component in components:
         group.add_component(component)
-    check_roll_out_awaits_dns(group, pods_left=3)
+    check_rollout_awaits_dns(group, pods_left=3)
 
 
-def check_roll_out_awaits_dns(group, pods_left):
+def check_rollout_awaits_dns(group, pods_left):
     group.install_and_await_listing()
     old_pods = group.pods()
 
@@ -44,7 +44,7 @@ def check_roll_out_awaits_dns(group, pods_left):
     check_serving(group, old_pods, pods_left)
 
     group.rack.dns.start()
-    check_roll_out_goes_on(group, old_pods, "DNS is back")
+    check_rollout_goes_on(group, old_pods, "DNS is back")
 
 
 # --- the network between two nodes is down ---
@@ -87,7 +87,7 @@ def a_drain_onto_a_node_that_is_cut_off(group):
         second.regain_route_to(first)
         draining.result()
 
-    check_roll_out_goes_on(group, old_pods, "the route is back")
+    check_rollout_goes_on(group, old_pods, "the route is back")
 
 
 def start_long_job(group):
@@ -114,7 +114,7 @@ def is_sidecar_ready(group, pod):
 
 
 @case("guest-beside-stall", ci=True, nodes=2)
-def a_job_does_not_release_a_stalled_roll_out(group):
+def a_job_does_not_release_a_stalled_rollout(group):
     first, second = group.rack.nodes
     install_on_first_node(group, group.install_and_await_listing)
     old_pods = group.pods()
@@ -135,7 +135,7 @@ def a_job_does_not_release_a_stalled_roll_out(group):
     check_serving(group, old_pods, 3)
 
     second.regain_route_to(first)
-    check_roll_out_goes_on(group, old_pods, "the route is back")
+    check_rollout_goes_on(group, old_pods, "the route is back")
 
 
 # --- the same without the ready Service ---
@@ -169,7 +169,7 @@ def check_loss_is_reported(group, old_pods):
 
 
 @case("afterwards-dns", dns_cache=True, nodes=2)
-def check_reports_a_roll_out_without_dns(group):
+def check_reports_a_rollout_without_dns(group):
     ignore_ready_service(group)
     group.install()
     old_pods = group.pods()
@@ -189,7 +189,7 @@ def check_reports_a_drain_without_a_route(group):
     old_pods = group.pods()
 
     drain(group, first)
-    group.await_roll_out()
+    group.await_rollout()
     second.regain_route_to(first)
 
     check_loss_is_reported(group, old_pods)

@@ -59,7 +59,7 @@ def check_enlarged(group, enlarge):
     await_refusals(group)
 
     enlarge()
-    group.await_roll_out()
+    group.await_rollout()
     ballast.check_size(group, "enlarged", 24)
 
     keys |= ballast.grow(group, 12)

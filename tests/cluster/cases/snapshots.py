@@ -59,7 +59,7 @@ def check_deleted(group, when, keys):
 
 
 @case("reboot")
-def reboot_straight_after_a_roll_out(group):
+def reboot_straight_after_a_rollout(group):
     group.add_component("snapshots")
     group.start_new_pods_at_once()
     group.install()

@@ -42,13 +42,13 @@ def occupy(group, node):
     group.create({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": {"nodeName": node.name, "containers": [container]}})
 
 
-def check_roll_out_spreads(group):
+def check_rollout_spreads(group):
     group.roll_out()
     check_spread(group, group.rack.nodes, 2, "a rollout from one node")
 
 
 @case("spread", ci=True, nodes=2)
-def the_old_pods_of_a_roll_out_do_not_count(group):
+def the_old_pods_of_a_rollout_do_not_count(group):
     first, second = group.rack.nodes
     occupy(group, second)
     install_on_first_node(group, replicas=1)
@@ -59,14 +59,14 @@ def the_old_pods_of_a_roll_out_do_not_count(group):
     group.kubectl("delete", "pod", "neighbour", "--grace-period=1")
 
     install_on_first_node(group, replicas=2)
-    check_roll_out_spreads(group)
+    check_rollout_spreads(group)
 
 
 @case("spread-injection", nodes=2)
 def the_api_server_resolves_the_label_of_an_injected_term(group):
     inject(group, VERSION)
     install_on_first_node(group, replicas=2)
-    check_roll_out_spreads(group)
+    check_rollout_spreads(group)
 
 
 @case("spread-statefulset", nodes=2)
@@ -76,7 +76,7 @@ def pods_without_the_label_count_the_whole_group(group):
     group.list_components("statefulset/sidecar")
 
     install_on_first_node(group, replicas=2)
-    check_roll_out_spreads(group)
+    check_rollout_spreads(group)
 
     [term] = group.pods()[0]["spec"]["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"]
     selector = term["podAffinityTerm"]["labelSelector"]

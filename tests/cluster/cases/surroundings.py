@@ -42,7 +42,7 @@ def check_eviction(group, text):
     pod = group.pods()[0]
     until(text, lambda: group.evict(pod))
     until("the replacement", lambda: pod["metadata"]["name"] not in [it["metadata"]["name"] for it in group.pods()])
-    group.await_roll_out()
+    group.await_rollout()
     group.check_health(text)
 
 
@@ -111,7 +111,7 @@ def inject_mock_mesh(group, annotations):
 
 @case("mesh-istio", ISTIO, ci=True)
 @case("mesh-linkerd", LINKERD)
-def a_roll_out_in_a_mesh(group, annotations):
+def a_rollout_in_a_mesh(group, annotations):
     group.add_component("mesh")
     if annotations == ISTIO:
         group.customize(patches=yaml_block("docs/PLATFORMS.md", "livenessProbe: null"))
@@ -147,7 +147,7 @@ def istio_and_an_init_container_that_takes_its_time(group):
     # Three failures, ten seconds apart, would have ended it by then.
     until("the sidecar to outlast the probe's failure threshold", lambda: any(sidecar_age_secs(pod) > 45 for pod in group.pods()))
     group.sidecar("put", "migrated", "yes")
-    group.await_roll_out()
+    group.await_rollout()
     group.set_landmark()
     group.check_health("with the cure")
 
