@@ -5,7 +5,8 @@ import re
 from harness import ROOT, TARGET
 from harness.commands import run_tool
 
-CLIPPY = ["cargo", "clippy", "--locked", "--all-targets"]
+# In the project's target folder, the other packages share its dependencies.
+CLIPPY = ["cargo", "clippy", "--locked", "--all-targets", "--target-dir", TARGET]
 DOCUMENT = ["cargo", "doc", "--quiet", "--lib", "--no-deps", "--locked"]
 
 
