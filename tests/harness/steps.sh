@@ -81,8 +81,14 @@ record() {
 # leave_out TESTS: notes for the summary that this checkout lacks the history for them.
 leave_out() { echo "Left out, since this checkout lacks the project's history: $1" >>"$results/left-out"; }
 
-# explain EXIT_CODE: 124 is what `timeout` returns.
-explain() { if [ "$1" -eq 124 ]; then echo 'ran out of time, and was stopped'; else echo "exit code $1"; fi; }
+# explain EXIT_CODE: 5 is pytest's, and 124 that of `timeout`.
+explain() {
+    case $1 in
+    5) echo 'no test matches' ;;
+    124) echo 'ran out of time, and was stopped' ;;
+    *) echo "exit code $1" ;;
+    esac
+}
 
 # part COMMAND...: runs one of the commands that a step consists of.
 part() {
