@@ -35,19 +35,20 @@ pub fn string(out: &mut dyn Sink, text: &str) {
 
 /// The length of what [`string`] writes.
 ///
-/// A value that is JSON itself is full of quotes, and counting them is far faster than stopping at
-/// each.
+/// A value that is JSON itself is full of quotes and backslashes. Each takes one more byte, and
+/// counting them is far faster than stopping at each.
 fn string_len(text: &str) -> usize {
-    let quotes = memchr::memchr_iter(b'"', text.as_bytes()).count();
-    quotes + measure(&|out| write_string::<false>(out, text))
+    let count = |byte| memchr::memchr_iter(byte, text.as_bytes()).count();
+    count(b'"') + count(b'\\') + measure(&|out| write_string::<false>(out, text))
 }
 
-fn write_string<const ESCAPES_QUOTES: bool>(out: &mut dyn Sink, text: &str) {
+/// Without `ESCAPES_PRINTABLE`, quotes and backslashes stay as they are.
+fn write_string<const ESCAPES_PRINTABLE: bool>(out: &mut dyn Sink, text: &str) {
     out.push_str("\"");
 
     let mut rest = text;
     loop {
-        let (plain, after_plain) = rest.split_at(plain_len::<ESCAPES_QUOTES>(rest.as_bytes()));
+        let (plain, after_plain) = rest.split_at(plain_len::<ESCAPES_PRINTABLE>(rest.as_bytes()));
         out.push_str(plain);
 
         let mut chars = after_plain.chars();
@@ -78,25 +79,29 @@ fn write_char(out: &mut dyn Sink, char: char) {
 ///
 /// Scanning bytes is ten times as fast as decoding characters, and scanning eight bytes at once is
 /// faster still.
-fn plain_len<const ESCAPES_QUOTES: bool>(text: &[u8]) -> usize {
+fn plain_len<const ESCAPES_PRINTABLE: bool>(text: &[u8]) -> usize {
     let mut len = 0;
-    while text[len..].first_chunk().is_some_and(|&chunk| is_plain_ascii::<ESCAPES_QUOTES>(chunk)) {
+    while text[len..].first_chunk().is_some_and(|&chunk| is_plain_ascii::<ESCAPES_PRINTABLE>(chunk))
+    {
         len += 8;
     }
 
-    let is_plain = |byte: &&u8| !may_need_escape(**byte) || (!ESCAPES_QUOTES && **byte == b'"');
+    let is_plain = |byte: &&u8| match **byte {
+        b'"' | b'\\' => !ESCAPES_PRINTABLE,
+        other => !may_need_escape(other),
+    };
     len + text[len..].iter().take_while(is_plain).count()
 }
 
 fn may_need_escape(byte: u8) -> bool {
     // In UTF-8, U+0085 starts with 0xc2, and U+2028 and U+2029 start with 0xe2.
-    matches!(byte, 0..=0x1f | b'"' | b'\\' | 0x7f | 0xc2 | 0xe2)
+    matches!(byte, 0..=0x1f | 0x7f | 0xc2 | 0xe2)
 }
 
-/// Whether all eight bytes are printable ASCII, other than a backslash or a quote to be escaped.
+/// Whether all eight bytes are printable ASCII, other than a quote or a backslash to be escaped.
 ///
 /// The bytes are tested together, as one `u64`. Each test sets the high bit of a byte that fails.
-fn is_plain_ascii<const ESCAPES_QUOTES: bool>(bytes: [u8; 8]) -> bool {
+fn is_plain_ascii<const ESCAPES_PRINTABLE: bool>(bytes: [u8; 8]) -> bool {
     let word = u64::from_le_bytes(bytes);
     let repeated = |byte: u8| u64::from_le_bytes([byte; 8]);
 
@@ -107,8 +112,8 @@ fn is_plain_ascii<const ESCAPES_QUOTES: bool>(bytes: [u8; 8]) -> bool {
     // XOR turns an equal byte into 0, and subtracting 1 then wraps around.
     let equal_to = |byte: u8| (word ^ repeated(byte)).wrapping_sub(repeated(1));
 
-    let quote = if ESCAPES_QUOTES { equal_to(b'"') } else { 0 };
-    let failed = non_ascii | below_space | quote | equal_to(b'\\') | equal_to(0x7f);
+    let printable = if ESCAPES_PRINTABLE { equal_to(b'"') | equal_to(b'\\') } else { 0 };
+    let failed = non_ascii | below_space | printable | equal_to(0x7f);
     failed & repeated(0x80) == 0
 }
 
