@@ -27,6 +27,7 @@ from systems import (
     cpu_s_of_pid,
     is_ready,
     new_addresses,
+    redis_command,
     start_sidecar,
     turns,
     wait_until,
@@ -162,7 +163,7 @@ def start_shops(stack: contextlib.ExitStack, options: argparse.Namespace, comman
         workers = pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
         return Shop([pid, *map(int, workers)], [it.pid for it in servers], browsers)
 
-    redis = start_redis(processes, far)
+    redis = start_redis_at(processes, far)
     settings = {"GOSSIP_KEY_FILE": processes.file("key", base64.b64encode(os.urandom(32)).decode()), "CLIENT_INSECURE": "true"}
     addresses = [it.address for it in pods]
     sidecars = [start_sidecar(processes, options.binaries["sidecar"], it.address, addresses, under=it.prefix, **settings) for it in pods]
@@ -173,8 +174,8 @@ def start_shops(stack: contextlib.ExitStack, options: argparse.Namespace, comman
             "Redis": start_shop([redis], REDIS=f"{far.address}:{REDIS_PORT}")}
 
 
-def start_redis(processes: Processes, place: Place) -> subprocess.Popen[bytes]:
-    redis = processes.start([*place.prefix, "redis-server", "--bind", place.address, "--save", "", "--protected-mode", "no"])
+def start_redis_at(processes: Processes, place: Place) -> subprocess.Popen[bytes]:
+    redis = processes.start([*place.prefix, *redis_command(processes, REDIS_PORT, "--bind", place.address, "--protected-mode", "no")])
     with place.entered():
         wait_until("Redis responds", lambda: Connection((place.address, REDIS_PORT)).redis("PING") == b"+PONG\r\n")
     return redis
@@ -187,7 +188,7 @@ def delay_s() -> float:
     for _ in range(3):
         with contextlib.ExitStack() as stack:
             here, far = (Place(host.address, host) for host in distant_hosts(stack, 2, delay, MTU))
-            start_redis(stack.enter_context(Processes()), far)
+            start_redis_at(stack.enter_context(Processes()), far)
             delay = max(0, delay + (ROUND_TRIP_S - ping_s(here, far)) / 2)
     return delay
 
