@@ -78,9 +78,6 @@ record() {
     printf '%-8s %-13s %4d s  %s\n' "${@:1:4}" | tee -a "$results/report"
 }
 
-# leave_out TESTS: notes for the summary that this checkout lacks the history for them.
-leave_out() { echo "Left out, since this checkout lacks the project's history: $1" >>"$results/left-out"; }
-
 # explain EXIT_CODE: 5 is pytest's, and 124 that of `timeout`.
 explain() {
     case $1 in
@@ -139,7 +136,7 @@ run_step() {
 
     if [ $status -eq $not_applicable ]; then
         record 'left out' "$name" 0 "$(tail -n 1 "$log")" 0 0 0
-        leave_out "$name"
+        echo "Left out, since this checkout lacks the project's history: $name" >>"$results/left-out"
         return
     fi
     read -r p f s < <(counts "$log") || p=$((status == 0 && $# == 1)) f=0 s=0
