@@ -15,7 +15,7 @@ const TICK_US: u64 = SECOND_US / 4;
 /// This long after a group has healed, none of its pods may still be degraded.
 const SETTLING_US: u64 = 2 * MINUTE_US;
 
-/// Longer than any wait for readiness.
+/// Longer than any timeout of readiness.
 const LONGEST_START_US: u64 = 16 * MINUTE_US;
 
 /// The longest time from an eviction until the new pod runs, as when its image must be pulled.
@@ -54,7 +54,8 @@ struct Group {
     old_side: Vec<usize>,
     new_side: Vec<usize>,
     fault: Option<Fault>,
-    fault_ends_us: u64,
+    /// `None` if the fault lasts until the group settles.
+    fault_ends_us: Option<u64>,
     /// What the Jobs are, if any come.
     visitor: Option<Role>,
     jobs: Vec<Job>,
@@ -72,7 +73,7 @@ impl Group {
             disks: Vec::new(),
             draw,
             fault: None,
-            fault_ends_us: 0,
+            fault_ends_us: None,
             visitor,
             jobs: Vec::new(),
             keys: vec!["key"],
@@ -82,7 +83,8 @@ impl Group {
 
     fn run_for(&mut self, us: u64) {
         for _ in 0..us.div_ceil(TICK_US) {
-            if self.fault.is_some() && self.simulator.now_us() >= self.fault_ends_us {
+            let is_due = self.fault_ends_us.is_some_and(|end_us| self.simulator.now_us() >= end_us);
+            if self.fault.is_some() && is_due {
                 self.fault = None;
                 self.simulator.heal();
                 self.simulator.repair_dns();
@@ -97,9 +99,9 @@ impl Group {
         self.run_for(us);
     }
 
-    fn begin_fault(&mut self, fault: Fault, for_us: u64) {
+    fn begin_fault(&mut self, fault: Fault, for_us: Option<u64>) {
         self.fault = Some(fault);
-        self.fault_ends_us = self.simulator.now_us() + for_us;
+        self.fault_ends_us = for_us.map(|us| self.simulator.now_us() + us);
         if fault == Fault::Dns {
             self.simulator.break_dns();
         }
@@ -159,7 +161,9 @@ impl Group {
     }
 
     fn await_ready(&mut self, pod: usize) {
-        let limit_us = self.simulator.now_us() + LONGEST_START_US;
+        // A fault that has an end may stall the pod until then.
+        let stall_ends_us = self.fault_ends_us.unwrap_or(0);
+        let limit_us = self.simulator.now_us().max(stall_ends_us) + LONGEST_START_US;
         while !self.simulator.nodes[pod].is_ready() {
             assert!(self.simulator.now_us() < limit_us, "pod {pod} is never ready");
             self.run_for(TICK_US);
@@ -204,7 +208,7 @@ impl Group {
 
     /// Ends the fault and the visits, and gives the group time to settle.
     fn settle(&mut self) {
-        self.fault_ends_us = 0;
+        self.fault_ends_us = Some(0);
         self.visitor = None;
         self.run_for(SETTLING_US);
     }
@@ -269,9 +273,10 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
     group.start_job();
     group.run_up_to(CACHE_US);
 
-    let is_endless =
-        draw_event(&mut draw, tally, "faults without an end", if can_stall { 40 } else { 2 });
-    let fault_us = if is_endless { u64::MAX / 2 } else { draw.u64(..90 * SECOND_US) };
+    // A stalled replacement waits for ever, so its fault must end, though after every timeout.
+    let long_fault_us = can_stall.then_some(LONGEST_START_US + MINUTE_US);
+    let is_long = draw_event(&mut draw, tally, "long faults", if can_stall { 40 } else { 2 });
+    let fault_us = if is_long { long_fault_us } else { Some(draw.u64(..90 * SECOND_US)) };
     if let Some(fault) = fault {
         group.begin_fault(fault, fault_us);
         group.start_job();
@@ -285,12 +290,13 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
     }
 
     let last_stop_us = group.replace(old_pods, replacement);
-    let is_healed_in_time = last_stop_us > group.fault_ends_us + 45 * SECOND_US;
+    let is_healed_in_time =
+        group.fault_ends_us.is_some_and(|end_us| last_stop_us > end_us + 45 * SECOND_US);
     group.run_for(default_drain_timeout_us());
     group.settle();
 
     let story = format!("{replacement:?} of {old_pods} pods, {fault:?}, {visitor:?}");
-    if fault.is_none() || is_healed_in_time || (can_stall && !is_endless) {
+    if fault.is_none() || is_healed_in_time || can_stall {
         assert!(group.has_keys(), "{story}: the map is lost");
         assert!(group.degraded_pods().is_empty(), "{story}: a false alarm");
     } else if !group.has_keys() {
@@ -333,7 +339,7 @@ fn boot_site(seed: u64, tally: &mut Tally) {
     let mut delay_us = |what| {
         if draw_event(&mut draw, tally, what, 2) { draw.u64(..40 * SECOND_US) } else { 0 }
     };
-    group.begin_fault(Fault::Dns, delay_us("late DNS"));
+    group.begin_fault(Fault::Dns, Some(delay_us("late DNS")));
 
     let mut steps = Vec::new();
     for predecessor in 0..pods {
@@ -440,7 +446,7 @@ fn an_idle_guest_that_is_cut_off_does_not_make_a_new_pod_ready() {
         group.run_for(2 * MINUTE_US);
         group.run_up_to(CACHE_US);
 
-        group.begin_fault(Fault::Partition, 2 * MINUTE_US);
+        group.begin_fault(Fault::Partition, Some(2 * MINUTE_US));
         let pod = group.start_pod();
         group.run_for(MINUTE_US);
 
