@@ -49,7 +49,7 @@ fn successor_of(source: &mut Store) -> Store {
 }
 
 #[test]
-fn a_deleted_login_is_dropped_also_after_a_roll_out() {
+fn a_deleted_login_is_dropped_also_after_a_rollout() {
     let (mut holder, mut reporter) = holder_and_reporter();
     delete_and_purge(&mut reporter);
 
@@ -57,7 +57,7 @@ fn a_deleted_login_is_dropped_also_after_a_roll_out() {
 }
 
 #[test]
-fn a_login_that_a_fast_clock_has_removed_is_kept_also_after_a_roll_out() {
+fn a_login_that_a_fast_clock_has_removed_is_kept_also_after_a_rollout() {
     let (mut holder, mut reporter) = holder_and_reporter();
     expire_early(&mut reporter);
     let mut successor = successor_of(&mut reporter);

@@ -257,7 +257,7 @@ fn a_deletion_that_only_the_old_holder_has_saved_is_kept() {
 }
 
 #[test]
-fn a_roll_out_sets_nothing_aside() {
+fn a_rollout_sets_nothing_aside() {
     for locks in [Locks::Work, Locks::Missing] {
         let mut group = Sharers::started_as(2, locks, FORGETFUL);
         for old in 1..10 {

@@ -279,7 +279,7 @@ fn the_clock_of_a_guest_has_no_vote() {
 }
 
 /// A single replica that has replaced another, and has inherited a login of one hour.
-fn after_a_roll_out(old_ahead_ms: i64, new_ahead_ms: i64) -> (Simulator, usize) {
+fn after_a_rollout(old_ahead_ms: i64, new_ahead_ms: i64) -> (Simulator, usize) {
     let mut simulator = Simulator::new(Settings { nodes: 1, ..Settings::default() });
     simulator.nodes[0].wall.ahead_ms = old_ahead_ms;
     simulator.run_for(MINUTE_US);
@@ -300,7 +300,7 @@ fn after_a_roll_out(old_ahead_ms: i64, new_ahead_ms: i64) -> (Simulator, usize) 
 #[test]
 fn a_survivor_whose_clock_is_wrong_reports_the_old_clock_until_its_own_is_corrected() {
     for ahead_ms in [TWO_HOURS_MS, -TWO_HOURS_MS] {
-        let (mut simulator, survivor) = after_a_roll_out(0, ahead_ms);
+        let (mut simulator, survivor) = after_a_rollout(0, ahead_ms);
 
         // The hybrid clock may have run ahead meanwhile.
         simulator.jump_clock(survivor, -ahead_ms);
@@ -312,7 +312,7 @@ fn a_survivor_whose_clock_is_wrong_reports_the_old_clock_until_its_own_is_correc
 #[test]
 fn a_survivor_whose_clock_is_right_reports_the_old_clock_until_another_pod_answers() {
     for ahead_ms in [TWO_HOURS_MS, -TWO_HOURS_MS] {
-        let (mut simulator, survivor) = after_a_roll_out(ahead_ms, 0);
+        let (mut simulator, survivor) = after_a_rollout(ahead_ms, 0);
 
         let extra = join_with_clock(&mut simulator, 0);
         leave(&mut simulator, extra);

@@ -137,7 +137,7 @@ impl Workload {
 /// - A pod passes its startup probe, and has the map by then.
 /// - No pod says that an old key is absent.
 /// - No acknowledged write is lost.
-fn quick_roll_outs(seed: u64, tally: &mut Tally) {
+fn quick_rollouts(seed: u64, tally: &mut Tally) {
     let mut draw = Rng::with_seed(!seed);
     let replicas = draw.usize(1..=4);
     let mut workload = Workload::new(Settings {
@@ -173,15 +173,15 @@ fn quick_roll_outs(seed: u64, tally: &mut Tally) {
 }
 
 #[test]
-fn quick_roll_outs_lose_nothing() {
-    let tally = swarm("rollouts", seeds(200), quick_roll_outs);
+fn quick_rollouts_lose_nothing() {
+    let tally = swarm("rollouts", seeds(200), quick_rollouts);
     assert!(tally.values().all(|&count| count > 0), "{tally:?}");
 }
 
 #[test]
 #[ignore = "run by ./test.sh swarm"]
-fn a_swarm_of_quick_roll_outs_loses_nothing() {
-    swarm_from_env("rollouts", quick_roll_outs);
+fn a_swarm_of_quick_rollouts_loses_nothing() {
+    swarm_from_env("rollouts", quick_rollouts);
 }
 
 #[test]

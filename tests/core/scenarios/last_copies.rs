@@ -25,7 +25,7 @@ const LATEST_REPLACEMENT_US: u64 = 20 * SECOND_US;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Replacement {
     /// A Deployment's rollout ends each old pod once a new one is ready.
-    RollOut,
+    Rollout,
     /// A drain evicts one pod at a time, and waits for its replacement.
     Drain,
     AllAtOnce,
@@ -199,7 +199,7 @@ impl Group {
 
             let new = self.start_pod();
             self.await_ready(new);
-            if replacement == Replacement::RollOut {
+            if replacement == Replacement::Rollout {
                 stop(self, old);
             }
         }
@@ -251,7 +251,7 @@ fn replace_pods(seed: u64, tally: &mut Tally) {
     let mut draw = Rng::with_seed(!seed);
     let mut settings = draw_settings(seed, &mut draw);
     let old_pods = settings.nodes;
-    let replacements = [Replacement::RollOut, Replacement::Drain, Replacement::AllAtOnce];
+    let replacements = [Replacement::Rollout, Replacement::Drain, Replacement::AllAtOnce];
     let replacement = replacements[draw.usize(..3)];
     let mut fault = [None, Some(Fault::Partition), Some(Fault::Dns)][draw.usize(..3)];
     let mut visitor = [None, Some(Role::Job), Some(Role::ReplicaJob)][draw.usize(..3)];

@@ -109,7 +109,7 @@ impl Deployment {
 ///
 /// - No pod is ready without the map, or says that its key is absent, however long a fault lasts.
 /// - Once a fault has ended, every pod becomes ready, and none says that it may lack keys.
-fn unattended_roll_outs(seed: u64, tally: &mut Tally) {
+fn unattended_rollouts(seed: u64, tally: &mut Tally) {
     let mut draw = Rng::with_seed(!seed);
     let replicas = draw.usize(1..=3);
     let simulator = serving(Settings {
@@ -133,15 +133,15 @@ fn unattended_roll_outs(seed: u64, tally: &mut Tally) {
 }
 
 #[test]
-fn unattended_roll_outs_keep_the_map_and_complete() {
-    let tally = swarm("unattended rollouts", seeds(sized(120, 240)), unattended_roll_outs);
+fn unattended_rollouts_keep_the_map_and_complete() {
+    let tally = swarm("unattended rollouts", seeds(sized(120, 240)), unattended_rollouts);
     assert!(tally.values().all(|&count| count > 0), "{tally:?}");
 }
 
 #[test]
 #[ignore = "run by ./test.sh swarm"]
-fn a_swarm_of_unattended_roll_outs_keeps_the_map_and_completes() {
-    swarm_from_env("unattended rollouts", unattended_roll_outs);
+fn a_swarm_of_unattended_rollouts_keeps_the_map_and_completes() {
+    swarm_from_env("unattended rollouts", unattended_rollouts);
 }
 
 /// The ready Service is from a moment at which only the first of two pods was ready. So only the

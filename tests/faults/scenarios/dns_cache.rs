@@ -32,11 +32,11 @@ pub const DISTANT_JOINS: Scenario = scenario(
 )
 .with(Setup::CachedDns);
 
-pub const ROLL_OUTS: Scenario =
-    scenario("dns-cache", "a rollout, a scale-in and its undo behind one cached answer", roll_outs)
+pub const ROLLOUTS: Scenario =
+    scenario("dns-cache", "a rollout, a scale-in and its undo behind one cached answer", rollouts)
         .with(Setup::CachedDns);
 
-fn roll_outs(run: &mut Run) -> Result<Proof, Unfinished> {
+fn rollouts(run: &mut Run) -> Result<Proof, Unfinished> {
     let (old, mut spare) = scale_in(run, REPLICAS)?;
     let began = Instant::now();
     cache_dns_answer(run)?;

@@ -9,7 +9,7 @@ mod links;
 mod look_ups;
 mod dns_cache;
 mod shared_volume;
-mod roll_outs;
+mod rollouts;
 mod resources;
 mod strangers;
 
@@ -28,9 +28,9 @@ pub fn all() -> Vec<Scenario> {
     [
         links::SCENARIOS,
         look_ups::SCENARIOS,
-        &[dns_cache::ROLL_OUTS, dns_cache::DISTANT_JOINS],
+        &[dns_cache::ROLLOUTS, dns_cache::DISTANT_JOINS],
         shared_volume::SCENARIOS,
-        roll_outs::SCENARIOS,
+        rollouts::SCENARIOS,
         resources::SCENARIOS,
         strangers::SCENARIOS,
     ]

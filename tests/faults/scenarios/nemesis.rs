@@ -45,7 +45,7 @@ pub static EPISODES: [Scenario; 10] = [
     FORGETS,
     FORGETS,
     CLOCKS,
-    dns_cache::ROLL_OUTS,
+    dns_cache::ROLLOUTS,
     dns_cache::DISTANT_JOINS,
     PLAIN,
 ];

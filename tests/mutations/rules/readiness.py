@@ -20,7 +20,7 @@ RULES = [
 
     # While others may have the map, a new pod waits.
     Rule("a node is ready after a while though its peers refuse it", "gossip/lifecycle/readiness.rs",
-         "blocked_at_ms + self.silence_ms()", "blocked_at_ms * 0 + self.silence_ms()", "scenarios::roll_outs"),
+         "blocked_at_ms + self.silence_ms()", "blocked_at_ms * 0 + self.silence_ms()", "scenarios::rollouts"),
     Rule("serving pods that are out of reach hold nobody back", "gossip/lifecycle/hold.rs",
          "if are_others_serving(members, now_ms) {", "if false {", "scenarios::serving_pods"),
     Rule("silent DNS holds nobody back", "gossip/lifecycle/hold.rs",

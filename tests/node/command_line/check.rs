@@ -197,7 +197,7 @@ fn a_peer_of_another_cluster_refuses() {
 }
 
 #[test]
-fn a_refusal_that_stalls_a_roll_out_counts_at_once() {
+fn a_refusal_that_stalls_a_rollout_counts_at_once() {
     let addresses = Cluster::addresses(2);
     let scratch = Scratch::new();
     let _old = addresses.start(0, &[("READY_TIMEOUT", "0s")]);

@@ -85,7 +85,7 @@ fn the_advice_for_a_map_of_tombstones_works() {
 }
 
 #[test]
-fn the_advice_for_a_roll_out_that_has_left_a_pod_out_works() {
+fn the_advice_for_a_rollout_that_has_left_a_pod_out_works() {
     assert_each_step_works(&["raise", "replace"], |pods| {
         restart(&mut pods[0], &[SHORT_TTL]);
         fill(&pods[0], 10);

@@ -245,7 +245,7 @@ fn pods_that_start_together_at_the_addresses_of_drained_pods_meet() {
 
 /// The manual names this loss. Each pod's node has its own DNS cache, which shows no other pod.
 #[test]
-fn a_roll_out_that_is_undone_at_the_old_address_counts_as_a_lost_map() {
+fn a_rollout_that_is_undone_at_the_old_address_counts_as_a_lost_map() {
     let mut group = Group::new(usual_settings(0, 1));
     group.to_reuse = Some(Vec::new());
     group.start_pods(1);
@@ -324,7 +324,7 @@ fn scale_in_beside_a_job(seed: u64) -> Tally {
 }
 
 #[test]
-fn plain_writes_reach_every_ready_pod_promptly_during_a_roll_out() {
+fn plain_writes_reach_every_ready_pod_promptly_during_a_rollout() {
     for (seed, (pods, surge)) in seeds(sized(4, 16)).zip([(3, 1), (24, 6)].into_iter().cycle()) {
         let mut group = Group::new(usual_settings(seed, pods));
         for batch in group.ready.clone().chunks(surge) {
@@ -394,7 +394,7 @@ fn a_pod_that_has_its_map_from_a_draining_pod_confirms_writes_at_once() {
 }
 
 #[test]
-fn guests_right_after_a_roll_out_outwait_the_dns_cache_at_any_address() {
+fn guests_right_after_a_rollout_outwait_the_dns_cache_at_any_address() {
     for (pods, has_old_addresses) in [(1, false), (2, false), (1, true), (2, true)] {
         let mut group = Group::new(usual_settings(0, pods));
         group.simulator.put(0, "key", b"value");

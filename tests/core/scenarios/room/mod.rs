@@ -4,7 +4,7 @@
 //! pods holding exactly the live keys, so that nothing was lost and nothing has come back.
 
 mod churn;
-mod roll_outs;
+mod rollouts;
 mod full_pods;
 mod volumes;
 

@@ -39,7 +39,7 @@ fn roll_out(seed: u64, nodes: usize, newcomers: usize) -> (Simulator, Vec<usize>
 }
 
 #[test]
-fn a_roll_out_of_nodes_that_the_others_refuse_stalls_and_is_undone_without_a_loss() {
+fn a_rollout_of_nodes_that_the_others_refuse_stalls_and_is_undone_without_a_loss() {
     for seed in 0..sized(6, 40) {
         let nodes = 1 + seed as usize % 3;
         let newcomers = 1 + seed as usize % 2;
