@@ -13,6 +13,7 @@ from pathlib import Path
 from harness import HANG_LIMIT_SECS, IMAGE, ROOT
 from harness.commands import attempt, run
 from harness.sidecar import Endpoint
+from harness.wait import until
 
 from .options import environment, memory
 
@@ -180,11 +181,15 @@ class Pod(Endpoint):
         return connection
 
     def fill(self, key_of, value_bytes, query=""):
-        """Writes values under `key_of(0)`, `key_of(1)` and so on, until the map is full."""
+        """Writes values under `key_of(0)`, `key_of(1)` and so on, until the map is full. Returns the status of the refusal."""
         per_form = max(1, min(1000, 20_000 // (value_bytes + 20)))
         value = "v" * value_bytes
-        for first in range(0, sys.maxsize, per_form):
-            form = "&".join(f"{key_of(number)}={value}" for number in range(first, first + per_form))
+        numbers = itertools.count()
+
+        def write_form():
+            form = "&".join(f"{key_of(number)}={value}" for number in itertools.islice(numbers, per_form))
             status, _ = self.request("POST", "/map" + query, form, FORM)
-            if status != 204:
-                return status
+            return None if status == 204 else status
+
+        # On a starved machine, keys with a TTL may expire as fast as they are written.
+        return until("a write is refused", write_form, poll_secs=0)
