@@ -54,10 +54,12 @@ fi
 [ -z "$disk" ] || qemu+=(-drive "file=$disk,format=raw,if=virtio,cache=unsafe,werror=report,rerror=report")
 [ -n "$disk" ] || qemu+=(-icount 'shift=0,sleep=off')
 
+# Without rdrand the kernel would gather entropy in a busy loop, and without noapictimer it would calibrate that timer in another.
+# Emulating the two takes longer than the rest of the boot.
 mkfifo "$work/output"
-"${qemu[@]}" -accel tcg -cpu Nehalem -m 2048 -nodefaults -nic none -display none -no-reboot \
+"${qemu[@]}" -accel tcg -cpu Nehalem,+rdrand -m 2048 -nodefaults -nic none -display none -no-reboot \
     -kernel "$tools/$kernel/vmlinux" -initrd "$work/initramfs" \
-    -append 'console=ttyS0 loglevel=5 panic=-1 mitigations=off cryptomgr.notests no_timer_check init_on_alloc=0' \
+    -append 'console=ttyS0 loglevel=5 panic=-1 mitigations=off cryptomgr.notests no_timer_check noapictimer init_on_alloc=0' \
     -serial "file:$work/kernel.log" -serial stdio </dev/null >"$work/output" &
 pid=$!
 disown # or the shell would report the kill
