@@ -40,7 +40,7 @@ API_SERVER = Daemon(
     f"--kubelet-client-certificate={CERTIFICATE}",
     f"--kubelet-client-key={KEY}",
     "--service-account-issuer=test",
-    f"--service-account-key-file={KEY}",
+    f"--service-account-key-file={CERTIFICATE}",
     f"--service-account-signing-key-file={KEY}",
     # For deploy/injection.
     "--feature-gates=MutatingAdmissionPolicy=true",
@@ -64,7 +64,10 @@ SCHEDULER = Daemon("kube-scheduler", "kube-scheduler", *CONTROLLER_FLAGS)
 def make_certificate():
     """One self-signed certificate is authority, server and administrator at once. That suits a test and nothing else."""
     subject = ["-subj", "/O=system:masters/CN=admin", "-addext", f"subjectAltName=IP:127.0.0.1,IP:{HUB_IP}"]
-    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", KEY, "-out", CERTIFICATE, *subject)
+
+    # Each poll and each kubectl makes a handshake, in which RSA would take ten times as long.
+    new_key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-keyout", KEY]
+    run("openssl", "req", "-x509", *new_key, "-out", CERTIFICATE, *subject)
 
 
 def try_kubectl(*arguments):

@@ -69,8 +69,11 @@ trap 'exit 130' INT TERM
 rm -rf "$logs"
 mkdir -p "$logs" "$disk"
 
-# In the background, since a trap has to wait for a command in the foreground. With GOGC, Kubernetes trades memory for processor time.
-env --ignore-environment PATH="$PATH" LANG=C.UTF-8 GOGC=400 HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASE="$release" \
+# Kubernetes trades memory for processor time. And its many programs fill the processors without waking threads that look for work.
+go_settings=(GOGC=400 GOMAXPROCS=1)
+
+# In the background, since a trap has to wait for a command in the foreground.
+env --ignore-environment PATH="$PATH" LANG=C.UTF-8 "${go_settings[@]}" HANG_LIMIT="${HANG_LIMIT:-300s}" RELEASE="$release" \
     CGROUP="$cgroup" CGROUP_HIERARCHIES="${hierarchies[*]}" DISK="$disk" \
     TEST_STATIC_BINARY="${TEST_STATIC_BINARY:-${CARGO_TARGET_DIR:-target}/gossip-sidecar-static}" \
     unshare "${namespaces[@]}" tests/cluster/hub.sh "$logs" "$PWD/target/tools/python/bin/python" -B -m pytest tests/cluster "$@" &
