@@ -4,12 +4,9 @@ import re
 import subprocess
 import sys
 
-import pytest
 from harness import ROOT
 from harness.commands import attempt, run
 from harness.wait import until
-
-pytestmark = pytest.mark.alone
 
 ARCHITECTURES = ["amd64", "arm64", "armv7"]
 

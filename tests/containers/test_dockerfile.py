@@ -17,7 +17,8 @@ from harness.stage import Stage
 
 from .pod import docker
 
-pytestmark = pytest.mark.alone
+# The builds share their cache mounts.
+pytestmark = pytest.mark.xdist_group("dockerfile")
 
 AMD64 = "x86_64-unknown-linux-musl"
 ARM64 = "aarch64-unknown-linux-musl"
