@@ -96,7 +96,7 @@ def write_chart(folder, template, subcharts=(ROOT / "deploy/helm",), values=None
 def try_helm(program, *arguments, **options):
     """Runs helm or helm3 without the user's repositories, plug-ins and clusters."""
     with tempfile.TemporaryDirectory() as home:
-        return attempt(program, *arguments, env={"PATH": os.environ["PATH"], "HOME": home}, **options)
+        return attempt(program, *arguments, env=os.environ | {"HOME": home}, **options)
 
 
 def try_to_template(program, folder, release, values):
